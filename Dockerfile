@@ -1,8 +1,6 @@
 # The image of "make release" without the licence notices, for those who build with Docker or Buildah: docker build -t pemba .
 FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26-trixie AS build
 WORKDIR /src
-COPY go.mod go.sum ./
-RUN go mod download
 COPY . .
 ARG TARGETARCH
 ARG VERSION

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 )
 
 // inVirtualTime runs f under a fake clock, in which the load generator itself takes no time.
@@ -19,7 +19,7 @@ func inVirtualTime(t *testing.T, f func(*testing.T)) {
 	defer func() { newSleep, usedCPU = preciseSleep, processCPU }()
 	newSleep = func() func(time.Duration) { return func(d time.Duration) { <-time.After(d) } }
 	usedCPU = func() time.Duration { return 0 }
-	testserver.InVirtualTime(t, f)
+	virtualnet.InVirtualTime(t, f)
 }
 
 // queue returns a server that answers one request at a time, at a rate of perSecond. Request number

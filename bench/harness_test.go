@@ -13,10 +13,10 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cluster"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/testnode"
-	"github.com/pemba-authz/pemba/test/testserver"
 )
 
 // service returns the service of a new node in this process. A negative cache size disables the cache.
@@ -49,8 +49,8 @@ func serve(t testing.TB, p *Population, cache int64, connections int) []*grpc.Cl
 func connect(t testing.TB, addr string) *grpc.ClientConn {
 	t.Helper()
 	options := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
-	if testserver.Virtual != nil {
-		options = append(options, grpc.WithContextDialer(testserver.Virtual.Dial))
+	if virtualnet.Current != nil {
+		options = append(options, grpc.WithContextDialer(virtualnet.Current.Dial))
 	}
 	conn, err := grpc.NewClient("passthrough:///"+addr, options...)
 	if err != nil {
@@ -106,7 +106,7 @@ func (s *faultyServer) load(t testing.TB, op Op, requests int64) Load {
 	server := grpc.NewServer()
 	pb.RegisterBenchServiceServer(server, s)
 	pb.RegisterPermissionServiceServer(server, s)
-	listener := testserver.Listen(t)
+	listener := virtualnet.Listen(t)
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
 	return Load{

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 )
 
 func TestMeasure_EveryOperationIsVerified(t *testing.T) {
@@ -130,7 +130,7 @@ func TestLoad_OpenLoopCountsStalls(t *testing.T) {
 	if r.Requests != 300 || r.P90 < still.Microseconds()/2 || r.Max < still.Microseconds()*9/10 {
 		t.Errorf("%+v", r)
 	}
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		closed := s.load(t, Echo, 300)
 		once = sync.Once{}
 		if c, err := closed.Run(t.Context()); err != nil || c.P90 > still.Microseconds()/20 {

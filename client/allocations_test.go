@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"math"
 	"testing"
 	"time"
 
@@ -10,7 +11,6 @@ import (
 
 	"github.com/pemba-authz/pemba/proto/codec"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/allocations"
 )
 
 func plainStub(b testing.TB) pb.PermissionServiceClient {
@@ -60,8 +60,12 @@ func TestCheck_AllocatesLittleMoreThanAPlainStub(t *testing.T) {
 	if testing.Short() {
 		calls = 400
 	}
-	before := allocations.PerRun(calls, 0, func() { _ = plain(stub) })
-	after := allocations.PerRun(calls, before+capacity, func() { _ = own(c, request) })
+	// The counts include the allocations of other goroutines, so the lowest of several counts.
+	before, after := math.Inf(1), math.Inf(1)
+	for i := 0; i < 3 || i < 10 && after > before+capacity; i++ {
+		before = min(before, testing.AllocsPerRun(calls, func() { _ = plain(stub) }))
+		after = min(after, testing.AllocsPerRun(calls, func() { _ = own(c, request) }))
+	}
 	if after > before+capacity {
 		t.Errorf("a check allocates %v times, with a plain stub %v", after, before)
 	}

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,18 +10,17 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/health"
 
 	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/freeport"
-	"github.com/pemba-authz/pemba/test/harness"
-	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 )
 
 // awaitReady waits until all connections are up.
 func awaitReady(t *testing.T, c *Client) {
 	t.Helper()
-	harness.Eventually(t, "all servers are healthy", func() bool {
+	eventually(t, "all servers are healthy", func() bool {
 		for _, s := range c.pool.Servers {
 			if !s.IsHealthy() {
 				return false
@@ -32,77 +30,8 @@ func awaitReady(t *testing.T, c *Client) {
 	})
 }
 
-// Readers and writers keep running while the servers are killed and restarted one after another. No
-// read fails, and no acknowledged write is lost.
-func TestClient_FailsOverUnderLoad(t *testing.T) {
-	node := testserver.Open(t)
-	node.WriteSchema(schema)
-	var servers []*testserver.Server
-	var addrs []string
-	for range 3 {
-		s := node.ServeOn(freeport.Addr(), testserver.Config{})
-		servers, addrs = append(servers, s), append(addrs, s.Addr)
-	}
-	c := dial(t, Config{Addrs: addrs})
-	touch(t, c, "doc:a#viewer@user:ann")
-	awaitReady(t, c)
-	stop := make(chan struct{})
-	var reads, writes atomic.Int64
-	var workers sync.WaitGroup
-	request := ask(t, "doc:a#view@user:ann")
-	for range 8 {
-		workers.Go(func() {
-			for running(stop) {
-				if a, err := c.Check(context.Background(), request); err != nil || !a.Allowed() {
-					t.Errorf("check: %+v, %v", a, err)
-				}
-				reads.Add(1)
-			}
-		})
-	}
-	for w := range 2 {
-		workers.Go(func() {
-			for i := 0; running(stop); i++ {
-				text := fmt.Sprintf("doc:w%d-%d#viewer@user:ann", w, i)
-				if _, err := c.Write(context.Background(), WriteRequest{Updates: []Update{{Create, parse(t, text)}}}); err != nil {
-					t.Errorf("write %s: %v", text, err)
-				}
-				writes.Add(1)
-			}
-		})
-	}
-	for i := range 6 {
-		before, beforeWrites := reads.Load(), writes.Load()
-		servers[i%3].Kill()
-		harness.Eventually(t, "reads and writes continue", func() bool { return reads.Load() > before+100 && writes.Load() > beforeWrites+10 })
-		servers[i%3] = node.ServeOn(addrs[i%3], testserver.Config{})
-		harness.Eventually(t, "the restarted server is healthy", func() bool { return c.pool.Servers[i%3].IsHealthy() })
-	}
-	close(stop)
-	workers.Wait()
-	n := int64(0)
-	for _, err := range c.ReadTuples(t.Context(), ReadRequest{Filter: filter(t, "doc#viewer@user:ann"), Consistency: Latest()}) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		n++
-	}
-	if n != writes.Load()+1 {
-		t.Errorf("%d tuples are there after %d acknowledged writes", n, writes.Load())
-	}
-}
-
-func running(stop chan struct{}) bool {
-	select {
-	case <-stop:
-		return false
-	default:
-		return true
-	}
-}
-
 func TestCheck_AsksAnotherServerWhenOneHangs(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		var asked atomic.Int64
 		hang := &fake{check: func(ctx context.Context, _ *pb.CheckRequest) (*pb.CheckResponse, error) {
 			asked.Add(1)
@@ -125,7 +54,7 @@ func TestCheck_AsksAnotherServerWhenOneHangs(t *testing.T) {
 }
 
 func TestCheck_ManyCallsLeaveAServerThatHangs(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		hang := &fake{check: func(ctx context.Context, _ *pb.CheckRequest) (*pb.CheckResponse, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -146,7 +75,7 @@ func TestCheck_ManyCallsLeaveAServerThatHangs(t *testing.T) {
 }
 
 func TestCheck_LeavesAServerThatIsNotReady(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		var asked atomic.Int64
 		stale := &fake{check: func(context.Context, *pb.CheckRequest) (*pb.CheckResponse, error) {
 			asked.Add(1)
@@ -168,7 +97,7 @@ func TestCheck_LeavesAServerThatIsNotReady(t *testing.T) {
 // A node that cannot reach the leader takes seconds to report that. If another node does reach the
 // leader, only the first call suffers this delay.
 func TestClient_LeavesAServerThatCannotReachTheLeader(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		var w writes
 		lost := w.fake(func(context.Context, int) error { return refuse(codes.Unavailable, "NO_LEADER", "try again later") })
 		lost.health = unhealthy{}
@@ -188,26 +117,12 @@ func TestClient_LeavesAServerThatCannotReachTheLeader(t *testing.T) {
 }
 
 func TestCheck_LeavesAServerThatAcceptsConnectionsOnly(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
-		c := dial(t, Config{Addrs: []string{testserver.Listen(t).Addr().String(), (&fake{check: allow}).serve(t)}, HedgeAfter: 20 * time.Millisecond}).startAt(0)
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
+		c := dial(t, Config{Addrs: []string{virtualnet.Listen(t).Addr().String(), (&fake{check: allow}).serve(t)}, HedgeAfter: 20 * time.Millisecond}).startAt(0)
 		if a, err := c.Check(within(t, 10*time.Second), ask(t, "doc:a#view@user:ann")); err != nil || !a.Allowed() {
 			t.Errorf("got %+v, %v", a, err)
 		}
 	})
-}
-
-func TestClient_ReturnsToAServerThatIsHealthyAgain(t *testing.T) {
-	node := testserver.Open(t)
-	a, b := node.Serve(testserver.Config{}), node.Serve(testserver.Config{})
-	c := dial(t, Config{Addrs: []string{a.Addr, b.Addr}}).startAt(0)
-	awaitReady(t, c)
-	a.SetReady(false)
-	c.pool.MarkDown(c.pool.Servers[0])
-	if s := c.pool.Pick(0); s != c.pool.Servers[1] {
-		t.Errorf("%s is picked", s.Addr)
-	}
-	a.SetReady(true)
-	harness.Eventually(t, "the first server is picked again", func() bool { return c.pool.Pick(0) == c.pool.Servers[0] })
 }
 
 func TestClient_SpreadAsksAllServers(t *testing.T) {
@@ -237,7 +152,7 @@ func TestClient_SpreadAsksAllServers(t *testing.T) {
 // The deadline cuts off the last attempt with an uninformative error. The caller gets the reason from
 // the previous attempt.
 func TestCheck_KeepsTheReasonAtTheDeadline(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		refused := false
 		f := &fake{check: func(ctx context.Context, _ *pb.CheckRequest) (*pb.CheckResponse, error) {
 			if !refused {
@@ -279,7 +194,7 @@ func TestClient_LeavesServersThatHangPastTheDeadline(t *testing.T) {
 		"list":             {1, 100 * time.Millisecond, Config{}, list},
 	} {
 		t.Run(name, func(t *testing.T) {
-			testserver.InVirtualTime(t, func(t *testing.T) {
+			virtualnet.InVirtualTime(t, func(t *testing.T) {
 				hang := &fake{health: unhealthy{}, check: func(ctx context.Context, _ *pb.CheckRequest) (*pb.CheckResponse, error) {
 					<-ctx.Done()
 					return nil, ctx.Err()
@@ -326,4 +241,17 @@ func TestCheck_ADeadlineInThePastIsNoServersFault(t *testing.T) {
 	if c.pool.Servers[0].SlowReads() != 0 {
 		t.Error("the server counts as slow")
 	}
+}
+
+func TestClient_ReturnsToAServerThatIsHealthyAgain(t *testing.T) {
+	state := health.NewServer()
+	c := dial(t, Config{Addrs: []string{(&fake{health: state}).serve(t), (&fake{}).serve(t)}}).startAt(0)
+	awaitReady(t, c)
+	state.Shutdown()
+	c.pool.MarkDown(c.pool.Servers[0])
+	if s := c.pool.Pick(0); s != c.pool.Servers[1] {
+		t.Errorf("%s is picked", s.Addr)
+	}
+	state.Resume()
+	eventually(t, "the first server is picked again", func() bool { return c.pool.Pick(0) == c.pool.Servers[0] })
 }

@@ -13,29 +13,16 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/harness"
-	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
+	"github.com/pemba-authz/pemba/tuple"
 )
-
-const schema = `caveat adult(age int) {
-  age >= 18
-}
-
-definition user {}
-
-definition doc {
-  relation owner: user
-  relation viewer: user | user with adult
-  permission view = viewer + owner
-}
-`
 
 // dial returns a client that is closed when the test ends.
 func dial(t testing.TB, c Config) *Client {
 	t.Helper()
 	c.Timeout = cmp.Or(c.Timeout, time.Minute) // Calls take long on a busy machine.
-	if testserver.Virtual != nil {
-		c.DialOptions = append(c.DialOptions, grpc.WithContextDialer(testserver.Virtual.Dial))
+	if virtualnet.Current != nil {
+		c.DialOptions = append(c.DialOptions, grpc.WithContextDialer(virtualnet.Current.Dial))
 	}
 	client, err := Dial(c)
 	if err != nil {
@@ -52,22 +39,32 @@ func (c *Client) startAt(i int) *Client {
 }
 
 // within returns a context that ends after the given time.
-var within = harness.Within
+func within(t testing.TB, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// eventually polls isTrue until it returns true, and stops the test if that takes minutes.
+func eventually(t testing.TB, description string, isTrue func() bool) {
+	t.Helper()
+	for end := time.After(3 * time.Minute); !isTrue(); {
+		select {
+		case <-time.After(time.Millisecond):
+		case <-end:
+			t.Fatalf("got a timeout, want: %s", description)
+		}
+	}
+}
 
 // parse parses a tuple, and stops the test if the text is invalid.
-var parse = harness.Tuple
-
-func touch(t testing.TB, c *Client, texts ...string) string {
+func parse(t testing.TB, text string) tuple.Tuple {
 	t.Helper()
-	var r WriteRequest
-	for _, text := range texts {
-		r.Updates = append(r.Updates, Update{Touch, parse(t, text)})
-	}
-	result, err := c.Write(within(t, time.Minute), r)
+	parsed, err := tuple.ParseTuple(text)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return result.Token
+	return parsed
 }
 
 // ask returns the check request for a question written in tuple syntax.
@@ -126,7 +123,7 @@ func (f *fake) serve(t testing.TB) string {
 
 func (f *fake) server(t testing.TB) (string, *grpc.Server) {
 	t.Helper()
-	l := testserver.Listen(t)
+	l := virtualnet.Listen(t)
 	s := grpc.NewServer()
 	pb.RegisterPermissionServiceServer(s, f)
 	pb.RegisterTupleServiceServer(s, f)

@@ -15,7 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -34,7 +34,7 @@ func serveHeaders(t *testing.T) (addr string, received func() string) {
 		}
 		return status.Error(codes.InvalidArgument, "refused")
 	}))
-	l := testserver.Listen(t)
+	l := virtualnet.Listen(t)
 	go func() { _ = s.Serve(l) }()
 	t.Cleanup(s.Stop)
 	return l.Addr().String(), func() string {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 )
 
 // An expensiveRead simulates an expensive read on two fake servers. The first server answers only
@@ -82,7 +82,7 @@ func (e *expensiveRead) servers(t *testing.T) []string {
 func expensively(t *testing.T, e expensiveRead, calls int) {
 	for name, merge := range map[string]Merging{"alone": MergeNever, "merged": MergeAlways, "batch": MergeNever} {
 		t.Run(name, func(t *testing.T) {
-			testserver.InVirtualTime(t, func(t *testing.T) {
+			virtualnet.InVirtualTime(t, func(t *testing.T) {
 				e := e
 				c := dial(t, Config{Addrs: e.servers(t), HedgeAfter: 10 * time.Millisecond, Merge: merge}).startAt(0)
 				awaitReady(t, c)
@@ -131,7 +131,7 @@ func (unhealthy) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*he
 }
 
 func TestHedge_AsksForTheWholeAnswerWhenTheFirstServerHangs(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		e := expensiveRead{refused: make(chan struct{}, 1), whole: true}
 		hang := &fake{health: unhealthy{}, check: func(ctx context.Context, _ *pb.CheckRequest) (*pb.CheckResponse, error) {
 			<-ctx.Done()

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,85 +13,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 var ann = tuple.Subject{Type: "user", ID: "ann"}
-
-func TestListObjects_ReportsDecisionsAndPages(t *testing.T) {
-	c := open(t, Config{})
-	token := touch(t, c, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann[adult]", "doc:c#owner@user:ann", "doc:d#owner@user:bob")
-	var page Page
-	r := ListObjectsRequest{Type: "doc", Permission: "view", Subject: ann, Consistency: Exactly(token), Limit: 2, Page: &page}
-	got := map[string]Decision{}
-	pages := 0
-	for pages = 1; ; pages++ {
-		for o, err := range c.ListObjects(t.Context(), r) {
-			if err != nil {
-				t.Fatal(err)
-			}
-			got[o.ID] = o.Decision
-		}
-		if page.Token != token {
-			t.Errorf("page %d is of %s", pages, page.Token)
-		}
-		if page.Cursor == "" {
-			break
-		}
-		r.Cursor = page.Cursor
-	}
-	if want := map[string]Decision{"a": Allowed, "b": Conditional, "c": Allowed}; !cmp.Equal(got, want) || pages != 2 {
-		t.Errorf("got %v on %d pages", got, pages)
-	}
-}
-
-func TestListSubjects_AndReadTuples(t *testing.T) {
-	c := open(t, Config{ReadYourWrites: true})
-	touch(t, c, "doc:a#viewer@user:ann", "doc:a#owner@user:bob", "doc:b#owner@user:kim")
-	var subjects, tuples []string
-	for s, err := range c.ListSubjects(t.Context(), ListSubjectsRequest{Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", SubjectType: "user"}) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		subjects = append(subjects, s.ID)
-	}
-	slices.Sort(subjects)
-	if !cmp.Equal(subjects, []string{"ann", "bob"}) {
-		t.Errorf("subjects: %v", subjects)
-	}
-	for p, err := range c.ReadTuples(t.Context(), ReadRequest{Filter: filter(t, "doc#owner")}) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		tuples = append(tuples, p.String())
-	}
-	slices.Sort(tuples)
-	if !cmp.Equal(tuples, []string{"doc:a#owner@user:bob", "doc:b#owner@user:kim"}) {
-		t.Errorf("tuples: %v", tuples)
-	}
-}
-
-func TestListObjects_StopsWhenNoMoreAreWanted(t *testing.T) {
-	c := open(t, Config{ReadYourWrites: true})
-	touch(t, c, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
-	n := 0
-	for _, err := range c.ListObjects(t.Context(), ListObjectsRequest{Type: "doc", Permission: "view", Subject: ann}) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		n++
-		break
-	}
-	if n != 1 {
-		t.Errorf("got %d", n)
-	}
-	for _, err := range c.ListObjects(t.Context(), ListObjectsRequest{Type: "dok", Permission: "view", Subject: ann}) {
-		if reasonOf(err) != "UNKNOWN_TYPE" {
-			t.Errorf("got %v", err)
-		}
-	}
-}
 
 // partsOfRevision serves a list of 10 objects, two per message. It breaks off after the third message,
 // in a way that the test chooses.
@@ -122,7 +47,7 @@ func partsOfRevision(breaks func(grpc.ServerStreamingServer[pb.ListObjectsRespon
 }
 
 func TestListObjects_ResumesElsewhereAtTheSameView(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		for name, breaks := range map[string]func(grpc.ServerStreamingServer[pb.ListObjectsResponse]) error{
 			"broken": func(grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 				return status.Error(codes.Unavailable, "gone")
@@ -173,7 +98,7 @@ var lateStreams = grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.S
 
 // A server that hangs delays one list by Config.Timeout.
 func TestListObjects_LeavesAServerThatHangsFromTheStart(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		var calls atomic.Int32
 		hang := &fake{health: unhealthy{}, list: func(_ *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 			calls.Add(1)
@@ -197,7 +122,7 @@ func TestListObjects_LeavesAServerThatHangsFromTheStart(t *testing.T) {
 }
 
 func TestListObjects_GivesUpWhenNobodyAnswers(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		f := &fake{list: func(*pb.ListObjectsRequest, grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 			return status.Error(codes.Unavailable, "gone")
 		}}
@@ -216,7 +141,7 @@ func TestListObjects_GivesUpWhenNobodyAnswers(t *testing.T) {
 }
 
 func TestListObjects_GivesUpWhenOneHangsAndTheOthersAreGone(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		hang := &fake{health: unhealthy{}, list: func(_ *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 			<-s.Context().Done()
 			return s.Context().Err()

@@ -9,15 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/harness"
-	"github.com/pemba-authz/pemba/test/testserver"
-	"github.com/pemba-authz/pemba/tuple"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 )
 
 // counted returns a client that merges checks, and how many BatchCheck calls it sends.
@@ -37,120 +34,9 @@ func counted(t *testing.T, config Config) (*Client, *atomic.Int64) {
 	return c, n
 }
 
-// questions returns one check of each kind, both valid and invalid.
-func questions(t testing.TB, token string) map[string]CheckRequest {
-	t.Helper()
-	foreign := testserver.Open(t)
-	foreign.WriteSchema(schema)
-	other := dial(t, Config{Addrs: []string{foreign.Serve(testserver.Config{}).Addr}})
-	elsewhere := touch(t, other, "doc:a#viewer@user:ann")
-	base := ask(t, "doc:a#view@user:ann")
-	with := func(change func(*CheckRequest)) CheckRequest {
-		r := base
-		change(&r)
-		return r
-	}
-	at := func(c Consistency) CheckRequest { return with(func(r *CheckRequest) { r.Consistency = c }) }
-	return map[string]CheckRequest{
-		"allowed":           base,
-		"denied":            ask(t, "doc:a#view@user:bob"),
-		"conditional":       ask(t, "doc:a#view@user:kim"),
-		"context":           with(func(r *CheckRequest) { r.Subject.ID, r.Context = "kim", map[string]any{"age": 20} }),
-		"context denies":    with(func(r *CheckRequest) { r.Subject.ID, r.Context = "kim", map[string]any{"age": 2} }),
-		"context of no use": with(func(r *CheckRequest) { r.Subject.ID, r.Context = "kim", map[string]any{"age": "x"} }),
-		"context too long":  with(func(r *CheckRequest) { r.Context = map[string]any{"age": strings.Repeat("x", 70_000)} }),
-		"contextual tuple": with(func(r *CheckRequest) {
-			r.Subject.ID, r.Contextual = "bob", []tuple.Tuple{parse(t, "doc:a#owner@user:bob")}
-		}),
-		"relation":            ask(t, "doc:a#viewer@user:ann"),
-		"no such object":      ask(t, "doc:zzz#view@user:ann"),
-		"type":                with(func(r *CheckRequest) { r.Object.Type = "dok" }),
-		"no type":             with(func(r *CheckRequest) { r.Object.Type = "" }),
-		"no id":               with(func(r *CheckRequest) { r.Object.ID = "" }),
-		"bad id":              with(func(r *CheckRequest) { r.Object.ID = "a b" }),
-		"long id":             with(func(r *CheckRequest) { r.Object.ID = strings.Repeat("x", 2000) }),
-		"very long id":        with(func(r *CheckRequest) { r.Object.ID = strings.Repeat("x", 20_000) }),
-		"not UTF-8":           with(func(r *CheckRequest) { r.Object.ID = "\xff" }),
-		"permission":          with(func(r *CheckRequest) { r.Permission = "fly" }),
-		"no permission":       with(func(r *CheckRequest) { r.Permission = "" }),
-		"subject's type":      with(func(r *CheckRequest) { r.Subject.Type = "robot" }),
-		"no subject":          with(func(r *CheckRequest) { r.Subject = tuple.Subject{} }),
-		"wildcard":            with(func(r *CheckRequest) { r.Subject.ID = "*" }),
-		"subject's relation":  with(func(r *CheckRequest) { r.Subject.Relation = "friend" }),
-		"plain":               with(func(r *CheckRequest) { r.Subject.Relation = "..." }),
-		"tenant":              with(func(r *CheckRequest) { r.Tenant = "nobody" }),
-		"reserved tenant":     with(func(r *CheckRequest) { r.Tenant = "_pemba" }),
-		"tenant not UTF-8":    with(func(r *CheckRequest) { r.Tenant = "\xff" }),
-		"any":                 at(Any()),
-		"latest":              at(Latest()),
-		"at least":            at(AtLeast(token)),
-		"exactly":             at(Exactly(token)),
-		"exactly, no token":   at(Exactly("")),
-		"no token":            at(AtLeast("junk")),
-		"long token":          at(AtLeast(strings.Repeat("x", 1000))),
-		"foreign token":       at(AtLeast(elsewhere)),
-		"token and type":      with(func(r *CheckRequest) { r.Object.Type, r.Consistency = "dok", AtLeast("junk") }),
-		"token and no object": with(func(r *CheckRequest) { r.Permission, r.Consistency = "", AtLeast("junk") }),
-	}
-}
-
-// outcome returns the result that a caller sees, without the fields that differ from call to call.
-type outcome struct {
-	Answer Answer
-	Err    *Error
-}
-
-func outcomeOf(a Answer, err error) outcome {
-	a.Time, a.Steps, a.Reads = time.Time{}, 0, 0 // an answer from the cache costs nothing
-	var e *Error
-	if err != nil && !errors.As(err, &e) {
-		e = &Error{Message: "no *Error: " + err.Error()}
-	}
-	if e != nil {
-		e.Cause = nil
-	}
-	return outcome{a, e}
-}
-
-func TestMerge_AnswersAsEachCheckByItself(t *testing.T) {
-	node := testserver.Open(t)
-	node.WriteSchema(schema)
-	addr := node.Serve(testserver.Config{}).Addr
-	alone := dial(t, Config{Addrs: []string{addr}, Merge: MergeNever})
-	merged, batches := counted(t, Config{Addrs: []string{addr}})
-	token := touch(t, alone, "doc:a#viewer@user:ann", `doc:a#viewer@user:kim[adult]`)
-	all := questions(t, token)
-	want := map[string]outcome{}
-	for name, r := range all {
-		want[name] = outcomeOf(alone.Check(within(t, time.Minute), r))
-	}
-	for name, r := range all {
-		if diff := cmp.Diff(want[name], outcomeOf(merged.Check(within(t, time.Minute), r))); diff != "" {
-			t.Errorf("%s: %s", name, diff)
-		}
-	}
-	// Send all checks concurrently and repeatedly, so that batches contain a mix of them.
-	var workers sync.WaitGroup
-	for range 8 {
-		for name, r := range all {
-			workers.Go(func() {
-				for range 5 {
-					if diff := cmp.Diff(want[name], outcomeOf(merged.Check(within(t, time.Minute), r))); diff != "" {
-						t.Errorf("%s, among others: %s", name, diff)
-					}
-				}
-			})
-		}
-	}
-	workers.Wait()
-	if batches.Load() == 0 {
-		t.Error("no batch was sent")
-	}
-}
-
 func TestMerge_ConcurrentChecksShareCalls(t *testing.T) {
 	// Use virtual time, because on a busy machine batches would time out and be sent half empty.
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		c, batches := counted(t, Config{Addrs: []string{(&fake{check: allow, batch: allowAll}).serve(t)}})
 		const callers, calls = 64, 50
 		var workers sync.WaitGroup
@@ -234,7 +120,7 @@ func TestMerge_DoesNotWaitForASlowCall(t *testing.T) {
 	if a, err := c.Check(within(t, time.Minute), ask(t, "doc:a#view@user:ann")); err != nil || !a.Allowed() {
 		t.Errorf("got %+v, %v", a, err)
 	}
-	harness.Eventually(t, "no queue is left", func() bool {
+	eventually(t, "no queue is left", func() bool {
 		c.batcher.mu.Lock()
 		defer c.batcher.mu.Unlock()
 		return len(c.batcher.queues) == 0
@@ -287,7 +173,7 @@ func TestMerge_SendsChecksWithoutADecisionAgain(t *testing.T) {
 // Another server answers a batch when the first one takes long. An expensive check in
 // it is no reason to wait for the first server.
 func TestMerge_HedgesBatches(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		s := newSlowFirst()
 		hang := &fake{check: s.check, batch: func(ctx context.Context, _ *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
 			<-ctx.Done()
@@ -308,7 +194,7 @@ func TestMerge_HedgesBatches(t *testing.T) {
 }
 
 func TestMerge_EachCallerLeavesAtItsDeadline(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		s, release, sent := newSlowFirst(), make(chan struct{}), make(chan int, 10)
 		f := &fake{check: s.check, batch: func(ctx context.Context, r *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
 			sent <- len(r.GetItems())
@@ -352,7 +238,7 @@ func TestMerge_EachCallerLeavesAtItsDeadline(t *testing.T) {
 }
 
 func TestMerge_TimeoutBoundsACallWithoutDeadline(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		s := newSlowFirst()
 		hang := func(ctx context.Context, _ *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
 			<-ctx.Done()

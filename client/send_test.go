@@ -4,31 +4,13 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
-
-// The first attempt takes effect, but its answer is lost. The second one is refused because of the first.
-func TestChange_ReportsAnUnknownOutcomeInsteadOfALaterRefusal(t *testing.T) {
-	var attempts atomic.Int32
-	loseFirstAnswer := func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, next grpc.UnaryInvoker, o ...grpc.CallOption) error {
-		err := next(ctx, method, in, out, conn, o...)
-		if attempts.Add(1) == 1 {
-			return status.Error(codes.Unavailable, "the connection is lost")
-		}
-		return err
-	}
-	c := open(t, Config{DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(loseFirstAnswer)}})
-	if _, err := c.CreateTenant(t.Context(), "shop"); reasonOf(err) != ReasonUnknownOutcome || attempts.Load() != 2 {
-		t.Errorf("got %v after %d attempts, want an unknown outcome after 2", err, attempts.Load())
-	}
-}
 
 func TestFailFast_TriesEachServerOnceInOrder(t *testing.T) {
 	var tried []int

@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"fmt"
 	"math/rand/v2"
 	"testing"
 
@@ -10,30 +9,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/proto/consistencytoken"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/testserver"
 )
-
-func TestTokens_TheNewestWriteCountsHoweverWritesFinish(t *testing.T) {
-	c := open(t, Config{})
-	var inOrder []string
-	// Count far enough that the encoded revision grows by a byte.
-	for i := range 300 {
-		inOrder = append(inOrder, touch(t, c, fmt.Sprintf("doc:%d#viewer@user:ann", i)))
-	}
-	random := rand.New(rand.NewPCG(1, 2))
-	for range 20 {
-		var memory tokens
-		newest := 0
-		for _, i := range random.Perm(len(inOrder))[:50] {
-			memory.record("t", inOrder[i])
-			newest = max(newest, i)
-		}
-		if got := memory.newest("t"); got != inOrder[newest] {
-			t.Fatalf("got %s, want %s", got, inOrder[newest])
-		}
-	}
-}
 
 func TestTokens_OfAnUnknownFormTheLastCounts(t *testing.T) {
 	var memory tokens
@@ -42,28 +20,6 @@ func TestTokens_OfAnUnknownFormTheLastCounts(t *testing.T) {
 		if memory.newest("t") != token {
 			t.Errorf("%s is not the newest", token)
 		}
-	}
-}
-
-func TestClient_ReadsItsOwnWrites(t *testing.T) {
-	c := open(t, Config{ReadYourWrites: true})
-	for i := range 50 {
-		text := fmt.Sprintf("doc:%d#view@user:ann", i)
-		token := touch(t, c, fmt.Sprintf("doc:%d#viewer@user:ann", i))
-		a, err := c.Check(t.Context(), ask(t, text))
-		if err != nil || !a.Allowed() || a.Token != token {
-			t.Fatalf("%s: %+v, %v", text, a, err)
-		}
-	}
-	result, err := c.Write(t.Context(), WriteRequest{Tenant: "default", Updates: []Update{{Delete, parse(t, "doc:0#viewer@user:ann")}}})
-	if at := c.consistency("", Consistency{}); err != nil || at != AtLeast(result.Token) {
-		t.Errorf("after a write that names the default tenant (%v), it is read at %v", err, at)
-	}
-	if at := c.consistency("other", Consistency{}); at != (Consistency{}) {
-		t.Errorf("another tenant is read at %v", at)
-	}
-	if at := c.consistency("", Any()); at != Any() {
-		t.Errorf("any is read at %v", at)
 	}
 }
 
@@ -79,25 +35,23 @@ func TestClient_ReadsItsDeletionsBeforeAnError(t *testing.T) {
 	}
 }
 
-func TestClient_ForgetsItsWritesWithTheCluster(t *testing.T) {
-	c := open(t, Config{ReadYourWrites: true})
-	touch(t, c, "doc:a#viewer@user:ann")
-	other := testserver.Open(t)
-	other.WriteSchema(schema)
-	moved := dial(t, Config{Addrs: []string{other.Serve(testserver.Config{}).Addr}, ReadYourWrites: true})
-	for i := range 2 {
-		moved.tokens.record("", c.tokens.newest(""))
-		if i == 0 {
-			if a, err := moved.Check(t.Context(), ask(t, "doc:a#view@user:ann")); err != nil || a.Decision != Denied {
-				t.Errorf("check: %+v, %v", a, err)
-			}
-		} else {
-			for _, err := range moved.ReadTuples(t.Context(), ReadRequest{Filter: filter(t, "doc")}) {
-				t.Errorf("read: %v", err)
-			}
+func TestTokens_TheNewestWriteCountsHoweverWritesFinish(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 20 {
+		var memory tokens
+		newest := 0
+		// Count far enough that the encoded revision grows by a byte.
+		for _, revision := range random.Perm(300)[:50] {
+			memory.record("t", tokenOf(1, revision))
+			newest = max(newest, revision)
 		}
-		if moved.tokens.newest("") != "" {
-			t.Error("the token is still remembered")
+		if got, want := memory.newest("t"), tokenOf(1, newest); got != want {
+			t.Fatalf("got %s, want %s", got, want)
 		}
 	}
+}
+
+// tokenOf returns the token of a revision in an incarnation of the cluster.
+func tokenOf(incarnation, revision int) string {
+	return consistencytoken.Position{Incarnation: uint64(incarnation), Tenant: 1, Revision: uint64(revision)}.String()
 }

@@ -1,10 +1,7 @@
 package client
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"sync"
 	"testing"
 	"time"
 
@@ -15,48 +12,7 @@ import (
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
-	"github.com/pemba-authz/pemba/test/testserver"
 )
-
-func TestWatch_ResumesWithoutGapWhenServersDie(t *testing.T) {
-	node := testserver.Open(t)
-	node.WriteSchema(schema)
-	a, b := node.Serve(testserver.Config{}), node.Serve(testserver.Config{})
-	c := dial(t, Config{Addrs: []string{a.Addr, b.Addr}}).startAt(0)
-	from := touch(t, c, "doc:first#viewer@user:ann")
-	touch(t, c, "doc:first#viewer@user:bob")
-	const n = 100
-	var writer sync.WaitGroup
-	defer writer.Wait()
-	writer.Go(func() {
-		for i := range n {
-			if i == n/2 {
-				a.Kill()
-			}
-			if _, err := c.Write(context.Background(), WriteRequest{Updates: []Update{{Touch, parse(t, fmt.Sprintf("doc:%d#viewer@user:ann", i))}}}); err != nil {
-				t.Error(err)
-			}
-		}
-	})
-	var got, want []string
-	for i := range n {
-		want = append(want, fmt.Sprintf("doc:%d#viewer@user:ann", i))
-	}
-	for r, err := range c.Watch(within(t, time.Minute), WatchRequest{From: from, Types: []string{"doc"}, Filter: filter(t, "@user:ann")}) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, change := range r.Changes {
-			got = append(got, change.Tuple.String())
-		}
-		if len(got) >= n {
-			break
-		}
-	}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Error(diff)
-	}
-}
 
 func TestWatch_YieldsARevisionWhole(t *testing.T) {
 	change := func(id string) []*pb.TupleChange {
@@ -130,39 +86,4 @@ func TestWatch_LeavesAStaleServerAndEndsWithItsKey(t *testing.T) {
 	if diff := cmp.Diff([]string{"stale from ", "fresh from t1"}, asked); diff != "" {
 		t.Error(diff)
 	}
-}
-
-func TestWatch_HeartbeatsAreOptional(t *testing.T) {
-	node := testserver.Open(t)
-	node.WriteSchema(schema)
-	s := node.Serve(testserver.Config{Heartbeat: time.Millisecond})
-	c := dial(t, Config{Addrs: []string{s.Addr}})
-	beats := 0
-	for r, err := range c.Watch(within(t, time.Minute), WatchRequest{Heartbeats: true}) {
-		if err != nil || r.Token == "" || len(r.Changes) > 0 {
-			t.Fatalf("got %+v, %v", r, err)
-		}
-		beats++
-		if beats == 3 {
-			break
-		}
-	}
-	for r, err := range c.Watch(within(t, 100*time.Millisecond), WatchRequest{}) {
-		if err == nil {
-			t.Errorf("got %+v", r)
-		}
-	}
-}
-
-func TestWatch_RecoversFromASilentConnection(t *testing.T) {
-	testserver.WatchRecovers(t, func(ctx context.Context, dial testserver.DialFunc) {
-		c, err := Dial(Config{Addrs: []string{"127.0.0.1:1"}, DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial)}})
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer c.Close()
-		for range c.Watch(ctx, WatchRequest{}) { //nolint:errcheck // WatchRecovers observes the connections
-		}
-	})
 }

@@ -2,10 +2,10 @@ package client
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/binary"
+	"fmt"
 	"time"
-
-	"github.com/google/uuid"
 
 	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -164,11 +164,14 @@ func (c *Client) writeMessage(r *WriteRequest) *pb.WriteRequest {
 
 // newRequestID returns a UUIDv7 with the given time.
 func newRequestID(now time.Time) string {
-	id := uuid.New()
+	var id [16]byte
+	_, _ = rand.Read(id[:]) // It never fails.
 	// The first 6 bytes are Unix milliseconds, and the next 4 bits are the version.
 	random := binary.BigEndian.Uint16(id[6:]) & 0x0fff
 	binary.BigEndian.PutUint64(id[:], uint64(now.UnixMilli())<<16|0x7000|uint64(random))
-	return id.String()
+	// The next 2 bits are the variant of RFC 9562.
+	id[8] = 0x80 | id[8]&0x3f
+	return fmt.Sprintf("%x-%x-%x-%x-%x", id[:4], id[4:6], id[6:8], id[8:10], id[10:])
 }
 
 var operations = map[Op]pb.Update_Operation{

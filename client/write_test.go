@@ -16,8 +16,7 @@ import (
 
 	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/harness"
-	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -28,80 +27,6 @@ func filter(t testing.TB, text string) tuple.Filter {
 		t.Fatal(err)
 	}
 	return f
-}
-
-func TestWrite_EnforcesItsPreconditions(t *testing.T) {
-	c := open(t, Config{})
-	first := touch(t, c, "doc:a#viewer@user:ann")
-	for name, p := range map[string]Precondition{
-		"absent": TuplesAbsent(filter(t, "doc:a")), "match": TuplesMatch(filter(t, "doc:b")),
-	} {
-		_, err := c.Write(t.Context(), WriteRequest{Updates: []Update{{Touch, parse(t, "doc:a#viewer@user:bob")}}, Preconditions: []Precondition{p}})
-		if reasonOf(err) != "PRECONDITION_FAILED" {
-			t.Errorf("%s: %v", name, err)
-		}
-	}
-	row := []Precondition{
-		RowUnchanged(tuple.Object{Type: "doc", ID: "a"}, "viewer", first), SchemaUnchanged(first),
-		TuplesMatch(filter(t, "doc:a@user:ann")), TuplesAbsent(filter(t, "doc:b")),
-	}
-	second := WriteRequest{Updates: []Update{{Delete, parse(t, "doc:a#viewer@user:ann")}}, Preconditions: row}
-	if _, err := c.Write(t.Context(), second); err != nil {
-		t.Errorf("all hold: %v", err)
-	}
-	if _, err := c.Write(t.Context(), second); reasonOf(err) != "PRECONDITION_FAILED" {
-		t.Errorf("the row has changed: %v", err)
-	}
-}
-
-func TestWrite_RefusesAContextWithoutCaveat(t *testing.T) {
-	c, grant := open(t, Config{}), parse(t, "doc:a#viewer@user:ann")
-	grant.Context = `{"limit":1}`
-	if _, err := c.Write(t.Context(), WriteRequest{Updates: []Update{{Touch, grant}}}); err == nil {
-		t.Error("the tuple was written without a condition")
-	}
-}
-
-func TestWrite_ReplaceLeavesOneSubject(t *testing.T) {
-	c := open(t, Config{})
-	touch(t, c, "doc:a#viewer@user:ann", "doc:a#viewer@user:bob")
-	if _, err := c.Write(t.Context(), WriteRequest{Updates: []Update{{Replace, parse(t, "doc:a#viewer@user:cid")}}}); err != nil {
-		t.Fatal(err)
-	}
-	for got, err := range c.ReadTuples(t.Context(), ReadRequest{Filter: filter(t, "doc:a#viewer"), Consistency: Latest()}) {
-		if err != nil || got.Subject.ID != "cid" {
-			t.Errorf("got %v, %v", got, err)
-		}
-	}
-}
-
-func TestDeleteMatching_OfASubjectOnAllTypes(t *testing.T) {
-	c := open(t, Config{})
-	touch(t, c, "doc:a#viewer@user:ann", "doc:b#owner@user:ann", "doc:b#viewer@user:bob")
-	d, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: filter(t, "@user:ann")})
-	if err != nil || d.Deleted != 2 || !d.Atomic || d.Token == "" {
-		t.Errorf("%+v, %v", d, err)
-	}
-	for got, err := range c.ReadTuples(t.Context(), ReadRequest{Filter: filter(t, "doc"), Consistency: AtLeast(d.Token)}) {
-		if err != nil || got.Subject.ID != "bob" {
-			t.Errorf("left: %v, %v", got, err)
-		}
-	}
-}
-
-func TestWrite_CreateOfAnExistingTupleIsRefused(t *testing.T) {
-	c := open(t, Config{})
-	r := WriteRequest{Updates: []Update{{Create, parse(t, "doc:a#viewer@user:ann")}}}
-	if _, err := c.Write(t.Context(), r); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Write(t.Context(), r); reasonOf(err) != "TUPLE_EXISTS" {
-		t.Errorf("got %v", err)
-	}
-	r.Updates[0].Op = 0
-	if _, err := c.Write(t.Context(), r); reasonOf(err) != "INVALID_FIELD" {
-		t.Errorf("no operation: %v", err)
-	}
 }
 
 // writes records the request IDs of the writes that fake servers receive, and answers as the test directs.
@@ -138,7 +63,7 @@ var one = WriteRequest{Updates: []Update{{Touch, tuple.Tuple{
 }}}}
 
 func TestWrite_UnknownOutcomeIsSentAgainUnderTheSameID(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		var w writes
 		f := w.fake(func(_ context.Context, n int) error {
 			switch n {
@@ -159,7 +84,7 @@ func TestWrite_UnknownOutcomeIsSentAgainUnderTheSameID(t *testing.T) {
 
 // A write succeeds although the leader hangs, because the other nodes elect a new leader.
 func TestWrite_AServerThatHangsLeavesTimeForTheOthers(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		var w writes
 		hang := w.fake(func(ctx context.Context, _ int) error { <-ctx.Done(); return ctx.Err() })
 		good := w.fake(func(_ context.Context, n int) error {
@@ -179,7 +104,7 @@ func TestWrite_AServerThatHangsLeavesTimeForTheOthers(t *testing.T) {
 
 // The number of addresses does not shorten the time for a server that is only slow.
 func TestWrite_WaitsForASlowServerOfMany(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		var w writes
 		slow := func(ctx context.Context, _ int) error {
 			select {
@@ -203,7 +128,7 @@ func TestWrite_WaitsForASlowServerOfMany(t *testing.T) {
 }
 
 func TestWrite_SaysWhenItMayHaveHappened(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		var w writes
 		f := w.fake(nil)
 		var server *grpc.Server
@@ -227,7 +152,7 @@ func TestWrite_SaysWhenItMayHaveHappened(t *testing.T) {
 }
 
 func TestWrite_OutcomeIsKnownIfItWasNeverSent(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		addr, s := (&fake{}).server(t)
 		s.Stop()
 		c := dial(t, Config{Addrs: []string{addr, addr}})
@@ -239,7 +164,7 @@ func TestWrite_OutcomeIsKnownIfItWasNeverSent(t *testing.T) {
 }
 
 func TestWrite_OutcomeStaysUnknownAfterARefusal(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		for reason, want := range map[Reason]Reason{
 			"PRECONDITION_FAILED": "PRECONDITION_FAILED", // The server has looked up the request ID first.
 			"NO_SCHEMA":           ReasonUnknownOutcome,  // The server reports this before it looks up the request ID.
@@ -269,25 +194,6 @@ func TestWrite_ARefusalIsNotRepeated(t *testing.T) {
 	w.same(t, 1)
 }
 
-func TestDeleteMatching_RefusesAnEmptyID(t *testing.T) {
-	c := open(t, Config{})
-	touch(t, c, "doc:a#viewer@user:ann")
-	_, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: tuple.Filter{Type: "doc", ID: "a", SubjectType: "user"}})
-	if reasonOf(err) != ReasonBroadFilter {
-		t.Errorf("got %v, want the reason BROAD_FILTER", err)
-	}
-}
-
-func TestDeleteMatching_StopsAtItsLimit(t *testing.T) {
-	c := open(t, Config{})
-	touch(t, c, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann", "doc:c#viewer@user:ann")
-	var reported Deletion
-	d, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: filter(t, "@user:ann"), Limit: 2, Progress: func(d Deletion) { reported = d }})
-	if err != nil || d.Deleted != 2 || d.Complete || d.StartToken == "" || reported.Deleted != 2 {
-		t.Errorf("got %+v, %v, and the progress %+v; want an incomplete deletion of 2 tuples", d, err, reported)
-	}
-}
-
 // An interrupted call may have deleted more than it reported, so a second one could exceed the limit.
 func TestDeleteMatching_WithALimitIsNotRepeated(t *testing.T) {
 	var calls atomic.Int32
@@ -299,17 +205,6 @@ func TestDeleteMatching_WithALimitIsNotRepeated(t *testing.T) {
 	_, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: filter(t, "@user:ann"), Limit: 2})
 	if !IsTemporary(err) || calls.Load() != 1 {
 		t.Errorf("got %v after %d calls, want a temporary error after 1", err, calls.Load())
-	}
-}
-
-func TestWrite_WorksWithAWrongClock(t *testing.T) {
-	c := open(t, Config{})
-	for _, offset := range []time.Duration{2 * time.Minute, -11 * time.Minute, 72 * time.Hour, -72 * time.Hour} {
-		c.clock.Adjust(timeRefusal(time.Now().Add(offset)))
-		touch(t, c, "doc:a#viewer@user:ann")
-		if got := c.clock.Offset(); got.Abs() > time.Minute {
-			t.Errorf("a clock that is wrong by %s: got the offset %s after a write, want about 0", offset, got)
-		}
 	}
 }
 
@@ -346,5 +241,6 @@ func TestWrite_KeepsAnIDThatMayHaveBeenUsed(t *testing.T) {
 // timeRefusal returns the error of a cluster with the given time for a request ID that is too old.
 func timeRefusal(now time.Time) error {
 	info := &errdetails.ErrorInfo{Reason: string(ReasonRequestIDTooOld), Metadata: apierr.TimeMetadata(now)}
-	return harness.Must(status.New(codes.FailedPrecondition, "too old").WithDetails(info)).Err()
+	st, _ := status.New(codes.FailedPrecondition, "too old").WithDetails(info)
+	return st.Err()
 }

@@ -30,6 +30,13 @@ jobs:
         run: |
           version=${GITHUB_REF_NAME#v}
           test -d "test/compatibility/testdata/${version%%-*}" || { echo "run \"make fixtures FIXTURES=${version%%-*}\" before you tag"; exit 1; }
+      - name: Require the tags of the Go modules
+        if: github.ref_type == 'tag'
+        run: |
+          for module in tuple proto client; do
+            grep -q "/pemba/$module $GITHUB_REF_NAME$" go.mod || { echo "run \"make tidy REQUIRE=$GITHUB_REF_NAME\" before you tag"; exit 1; }
+            git tag --points-at HEAD | grep -qxF "$module/$GITHUB_REF_NAME" || { echo "push the tag $module/$GITHUB_REF_NAME first"; exit 1; }
+          done
       - name: Upgrade a cluster of the previous release
         run: |
           previous=$(git tag --list 'v*' --merged HEAD --no-contains HEAD --sort=-creatordate | sed -n 1p)

@@ -6,6 +6,8 @@ require (
 	github.com/authzed/authzed-go v1.11.0
 	github.com/openfga/api/proto v0.0.0-20260319214821-f153694bfc20
 	github.com/pemba-authz/pemba v0.0.0
+	github.com/pemba-authz/pemba/proto v0.1.0
+	github.com/pemba-authz/pemba/tuple v0.1.0
 	google.golang.org/grpc v1.85.0
 )
 
@@ -47,6 +49,7 @@ require (
 	github.com/minio/md5-simd v1.1.2 // indirect
 	github.com/minio/minio-go/v7 v7.4.1 // indirect
 	github.com/oklog/ulid/v2 v2.1.2 // indirect
+	github.com/pemba-authz/pemba/client v0.1.0 // indirect
 	github.com/philhofer/fwd v1.2.0 // indirect
 	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10 // indirect
 	github.com/prometheus/procfs v0.22.0 // indirect
@@ -77,4 +80,9 @@ require (
 	gopkg.in/ini.v1 v1.67.3 // indirect
 )
 
-replace github.com/pemba-authz/pemba => ../..
+replace (
+	github.com/pemba-authz/pemba => ../..
+	github.com/pemba-authz/pemba/client => ../../client
+	github.com/pemba-authz/pemba/proto => ../../proto
+	github.com/pemba-authz/pemba/tuple => ../../tuple
+)

@@ -5,17 +5,16 @@ import (
 	"fmt"
 	"log"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
-	"github.com/pemba-authz/pemba/pembatest"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 // This example imports tuples, and then reverts the import.
 func Example() {
 	ctx := context.Background()
-	// A real program gets its client from client.Dial.
-	c, stop := pembatest.Start("testdata/policy.yaml")
-	defer stop()
+	c := connect()
+	defer c.Close()
 
 	var tuples []tuple.Tuple
 	for _, text := range []string{"doc:plan#viewer@user:ann", "doc:plan#viewer@user:eve", "doc:plan#banned@user:eve"} {
@@ -42,15 +41,18 @@ func Example() {
 	check(err)
 	_, err = plan.Write(ctx)
 	check(err)
-	// Output:
-	// created: 3
-	// deleted doc:plan#viewer@user:ann
-	// deleted doc:plan#viewer@user:eve
-	// deleted doc:plan#banned@user:eve
 }
 
 func check(err error) {
 	if err != nil {
 		log.Panic(err)
 	}
+}
+
+func connect() *client.Client {
+	c, err := client.Dial(client.Config{Addrs: []string{"127.0.0.1:50051"}})
+	if err != nil {
+		log.Panic(err)
+	}
+	return c
 }

@@ -1,3 +1,4 @@
+// This package is not part of the supported API and may change in any version.
 package failover
 
 import (

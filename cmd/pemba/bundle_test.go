@@ -22,8 +22,8 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/iam/credential"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/test/harness"
-	"github.com/pemba-authz/pemba/test/testserver"
 )
 
 // readBundle returns the files of an archive by "NODE/NAME", with the profiles decompressed.
@@ -159,16 +159,16 @@ func (s sickServer) Diagnose(ctx context.Context, r *pb.DiagnoseRequest) (*pb.Di
 }
 
 func TestBundle_SaysWhatASickClusterDoesNotReturn(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		serve := func(status *pb.StatusResponse) string {
-			l := testserver.Listen(t)
+			l := virtualnet.Listen(t)
 			s := grpc.NewServer()
 			pb.RegisterClusterServiceServer(s, sickServer{status: status})
 			go func() { _ = s.Serve(l) }()
 			t.Cleanup(s.Stop)
 			return l.Addr().String()
 		}
-		closed := testserver.Listen(t)
+		closed := virtualnet.Listen(t)
 		closed.Close()
 		down := closed.Addr().String()
 		hanging := serve(nil)

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/test/harness"
-	"github.com/pemba-authz/pemba/test/testserver"
 )
 
 // A decidingServer is a node that answers checks with err.
@@ -39,7 +39,7 @@ func TestClientsPage_ServiceConfigUsesTheNodesThatAnswer(t *testing.T) {
 	names := manual.NewBuilderWithScheme("names")
 	state := resolver.State{}
 	for _, err := range []error{status.Error(codes.Unavailable, "no leader"), nil} {
-		l := testserver.Listen(t)
+		l := virtualnet.Listen(t)
 		s := grpc.NewServer()
 		pb.RegisterPermissionServiceServer(s, decidingServer{err: err})
 		go func() { _ = s.Serve(l) }()

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 )
 
 // A statusServer is a node that reports a fixed status.
@@ -25,9 +25,9 @@ func (n statusServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResp
 // A node that is cut off sees no leader and no other member. An operator who believed that node might
 // run "cluster recover" on a cluster that works.
 func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		serve := func(r *pb.StatusResponse) string {
-			l := testserver.Listen(t)
+			l := virtualnet.Listen(t)
 			s := grpc.NewServer()
 			pb.RegisterClusterServiceServer(s, statusServer{reply: r})
 			go func() { _ = s.Serve(l) }()
@@ -53,9 +53,9 @@ func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
 }
 
 func TestStatus_ReportsAlarmsAndUnreachableMembers(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		serve := func(r *pb.StatusResponse) string {
-			l := testserver.Listen(t)
+			l := virtualnet.Listen(t)
 			s := grpc.NewServer()
 			pb.RegisterClusterServiceServer(s, statusServer{reply: r})
 			go func() { _ = s.Serve(l) }()
@@ -106,9 +106,9 @@ func (a *recoveringServer) Status(context.Context, *pb.StatusRequest) (*pb.Statu
 }
 
 func TestStatus_WaitsUntilTheClusterIsHealthy(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		for questions, want := range map[int]int{2: cli.ExitOK, 1000: cli.ExitNo} {
-			l := testserver.Listen(t)
+			l := virtualnet.Listen(t)
 			s := grpc.NewServer()
 			pb.RegisterClusterServiceServer(s, &recoveringServer{questions: questions})
 			go func() { _ = s.Serve(l) }()

@@ -19,6 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/querycmd"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/test/testserver"
 )
 
@@ -71,7 +72,7 @@ func hang(ctx context.Context) error {
 // serveFaulty starts f and returns its address.
 func serveFaulty(t *testing.T, f *faultyServer, options ...grpc.ServerOption) (*grpc.Server, string) {
 	t.Helper()
-	l := testserver.Listen(t)
+	l := virtualnet.Listen(t)
 	s := grpc.NewServer(options...)
 	pb.RegisterTupleServiceServer(s, f)
 	pb.RegisterSchemaServiceServer(s, f)
@@ -84,10 +85,10 @@ func serveFaulty(t *testing.T, f *faultyServer, options ...grpc.ServerOption) (*
 // pemba runs a command line, and returns its exit status and its output.
 func pemba(stdin string, args ...string) (status int, stdout, stderr string) {
 	var out, err bytes.Buffer
-	if testserver.Virtual == nil {
+	if virtualnet.Current == nil {
 		status = run(args, strings.NewReader(stdin), &out, &err)
 	} else {
-		status = execute(context.Background(), &cli.Env{IO: &cli.IO{In: strings.NewReader(stdin), Out: &out, Err: &err}, Dialer: testserver.Virtual.Dial}, args)
+		status = execute(context.Background(), &cli.Env{IO: &cli.IO{In: strings.NewReader(stdin), Out: &out, Err: &err}, Dialer: virtualnet.Current.Dial}, args)
 	}
 	return status, out.String(), err.String()
 }
@@ -113,7 +114,7 @@ func TestCommand_NotesThatAnAnswerIsOld(t *testing.T) {
 const unknownOutcomeText = "was written; writing it again"
 
 func TestWrite_ReportsAnUnknownOutcomeAfterATimeout(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		_, addr := serveFaulty(t, &faultyServer{write: hang})
 		for _, c := range []struct {
 			want, stdin string
@@ -135,7 +136,7 @@ func TestWrite_ReportsAnUnknownOutcomeAfterATimeout(t *testing.T) {
 }
 
 func TestWrite_RemembersAnEarlierAttemptWhenNoServerIsLeft(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		var server *grpc.Server
 		ready := make(chan struct{})
 		f := &faultyServer{write: func(ctx context.Context) error {
@@ -154,10 +155,10 @@ func TestWrite_RemembersAnEarlierAttemptWhenNoServerIsLeft(t *testing.T) {
 }
 
 func TestWrite_OutcomeIsKnownIfItWasNeverSent(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		// This address accepts connections and never answers.
-		stalled := testserver.Listen(t).Addr().String()
-		closed := testserver.Listen(t)
+		stalled := virtualnet.Listen(t).Addr().String()
+		closed := virtualnet.Listen(t)
 		closed.Close()
 		for _, addr := range []string{stalled, closed.Addr().String()} {
 			status, _, stderr := pemba("", "tuple", "write", "a:b#c@d:e", "--addr", addr, "--timeout", "200ms")
@@ -176,8 +177,8 @@ func TestWrite_OutcomeIsKnownAfterARefusal(t *testing.T) {
 }
 
 func TestServers_AStalledAddressLeavesTimeForTheOthers(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
-		stalled := testserver.Listen(t).Addr().String()
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
+		stalled := virtualnet.Listen(t).Addr().String()
 		_, hanging := serveFaulty(t, &faultyServer{write: hang})
 		_, good := serveFaulty(t, &faultyServer{write: func(context.Context) error { return nil }})
 		addrs := strings.Join([]string{stalled, hanging, good}, ",")
@@ -218,10 +219,10 @@ func TestCheckLines_AnswersAllBatchesAtTheViewOfTheFirst(t *testing.T) {
 
 // One of two servers refuses with a reason, and the other is down. The user must see the reason.
 func TestServers_ARefusalIsReportedInsteadOfATimeout(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		refuse := noLeader(t)
 		_, addr := serveFaulty(t, &faultyServer{write: refuse, read: refuse})
-		gone := testserver.Listen(t)
+		gone := virtualnet.Listen(t)
 		gone.Close()
 		for _, addrs := range []string{addr + "," + gone.Addr().String(), gone.Addr().String() + "," + addr} {
 			for _, command := range []string{"tuple write doc:a#viewer@user:b", "tuple read doc"} {
@@ -248,7 +249,7 @@ func noLeader(t *testing.T) func(context.Context) error {
 // A server refuses the first attempt with a reason, and does not answer the later ones. The user must
 // see the reason.
 func TestServers_AnEarlierRefusalIsReportedInsteadOfATimeout(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		refuse, attempts := noLeader(t), 0
 		_, addr := serveFaulty(t, &faultyServer{write: func(ctx context.Context) error {
 			attempts++
@@ -266,7 +267,7 @@ func TestServers_AnEarlierRefusalIsReportedInsteadOfATimeout(t *testing.T) {
 
 // That the second attempt was refused says nothing about whether the first took effect.
 func TestWrite_OutcomeStaysUnknownAfterALaterRefusal(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		for code, unknown := range map[codes.Code]bool{codes.InvalidArgument: true, codes.AlreadyExists: false} {
 			_, hanging := serveFaulty(t, &faultyServer{write: hang})
 			_, refusing := serveFaulty(t, &faultyServer{write: func(context.Context) error { return status.Error(code, "no") }})
@@ -303,7 +304,7 @@ func TestCommands_NameTheirTenantForProxies(t *testing.T) {
 		tenants <- metadata.ValueFromIncomingContext(stream.Context(), "pemba-tenant")
 		return refused(codes.InvalidArgument, "")
 	}))
-	l := testserver.Listen(t)
+	l := virtualnet.Listen(t)
 	go func() { _ = s.Serve(l) }()
 	t.Cleanup(s.Stop)
 	for _, command := range []string{

@@ -21,8 +21,8 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/test/harness"
-	"github.com/pemba-authz/pemba/test/testserver"
 )
 
 // An anyOrderServer puts all updates into the same step.
@@ -170,7 +170,7 @@ func (s *importer) take(id string, durable uint64, b *pb.ImportBatch) error {
 
 func serveImporter(t *testing.T, s *importer) (addr string) {
 	t.Helper()
-	l := testserver.Listen(t)
+	l := virtualnet.Listen(t)
 	server := grpc.NewServer()
 	pb.RegisterTupleServiceServer(server, s)
 	pb.RegisterSchemaServiceServer(server, s)
@@ -196,7 +196,7 @@ func importTestFile(t *testing.T, n int) (name string, want map[string]string) {
 }
 
 func TestImport_ResumesAutomaticallyAfterAnyFailure(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		const tuples, batch = 23, 2
 		name, want := importTestFile(t, tuples)
 		for at := 1; at <= (tuples+batch-1)/batch; at++ {
@@ -222,7 +222,7 @@ func TestImport_ResumesAutomaticallyAfterAnyFailure(t *testing.T) {
 var resumeLine = regexp.MustCompile(`(?m)^resume with: pemba import '(.*)' (.*)$`)
 
 func TestImport_ResumesWhereverItEnded(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		const tuples, batch = 11, 2
 		name, want := importTestFile(t, tuples)
 		for at := 2; at <= (tuples+batch-1)/batch; at++ {
@@ -332,7 +332,7 @@ func TestImport_TheLaterOfTwoLinesWins(t *testing.T) {
 
 func TestImport_SendsAheadOfTheAnswers(t *testing.T) {
 	s := &lateImporter{}
-	l := testserver.Listen(t)
+	l := virtualnet.Listen(t)
 	server := grpc.NewServer()
 	pb.RegisterTupleServiceServer(server, s)
 	go func() { _ = server.Serve(l) }()

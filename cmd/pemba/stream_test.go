@@ -20,7 +20,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
-	"github.com/pemba-authz/pemba/test/testserver"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -90,7 +90,7 @@ func (s *streamServer) ListSubjects(r *pb.ListSubjectsRequest, stream grpc.Serve
 func serveStreams(t *testing.T, acts ...streamScript) (s *streamServer, addr string) {
 	t.Helper()
 	s = &streamServer{acts: acts}
-	l := testserver.Listen(t)
+	l := virtualnet.Listen(t)
 	server := grpc.NewServer()
 	pb.RegisterTupleServiceServer(server, s)
 	pb.RegisterPermissionServiceServer(server, s)
@@ -137,7 +137,7 @@ func objects(first, last int, complete bool) []proto.Message {
 }
 
 func TestStream_ResumesAfterTheLastMessage(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		s, addr := serveStreams(t,
 			streamScript{messages: objects(1, 2, false), end: errGone},
 			streamScript{end: errGone},
@@ -182,7 +182,7 @@ func TestStream_DoesNotResumeAfterARefusal(t *testing.T) {
 }
 
 func TestStream_LeavesAServerThatHangsInTheMiddle(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		_, first := serveStreams(t, streamScript{messages: objects(1, 1, false), hang: true})
 		_, second := serveStreams(t, streamScript{messages: objects(2, 2, true)})
 		code, out, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--addr", first+","+second, "--timeout", "200ms")
@@ -193,7 +193,7 @@ func TestStream_LeavesAServerThatHangsInTheMiddle(t *testing.T) {
 }
 
 func TestStream_EndsWhenNothingComesWithinTheTimeout(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		_, addr := serveStreams(t, streamScript{messages: objects(1, 1, false), hang: true},
 			streamScript{hang: true}, streamScript{hang: true}, streamScript{hang: true})
 		code, _, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--addr", addr, "--timeout", "100ms")
@@ -338,8 +338,8 @@ func TestWatch_PrintsEachRevisionOnceWhateverBreaks(t *testing.T) {
 }
 
 func TestWatch_GivesUpWhenItCannotBegin(t *testing.T) {
-	testserver.InVirtualTime(t, func(t *testing.T) {
-		l := testserver.Listen(t)
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
+		l := virtualnet.Listen(t)
 		l.Close()
 		code, out, stderr := pemba("", "tuple", "watch", "--from", "t", "--addr", l.Addr().String())
 		if code != cli.ExitError || out != "" || !strings.HasPrefix(stderr, "pemba: no server answers at ") || strings.Contains(stderr, "resume") {

@@ -2,11 +2,18 @@ module github.com/pemba-authz/pemba/examples/instancegroups
 
 go 1.26.0
 
-replace github.com/pemba-authz/pemba => ../..
+replace (
+	github.com/pemba-authz/pemba => ../..
+	github.com/pemba-authz/pemba/client => ../../client
+	github.com/pemba-authz/pemba/proto => ../../proto
+	github.com/pemba-authz/pemba/tuple => ../../tuple
+)
 
 require (
 	github.com/google/uuid v1.6.0
 	github.com/pemba-authz/pemba v0.0.0
+	github.com/pemba-authz/pemba/client v0.1.0
+	github.com/pemba-authz/pemba/proto v0.1.0
 	github.com/yandex-cloud/go-genproto v0.137.0
 	github.com/yandex-cloud/go-sdk/v2 v2.188.0
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20261019180522-ce908d29299b
@@ -21,6 +28,7 @@ require (
 	github.com/golang/protobuf v1.5.4 // indirect
 	github.com/hashicorp/go-cleanhttp v0.5.2 // indirect
 	github.com/hashicorp/go-retryablehttp v0.7.7 // indirect
+	github.com/pemba-authz/pemba/tuple v0.1.0 // indirect
 	github.com/pkg/errors v0.9.1 // indirect
 	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10 // indirect
 	go.uber.org/multierr v1.10.0 // indirect

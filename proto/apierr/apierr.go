@@ -7,6 +7,8 @@
 // The tests also generate docs/reference/limits.md, which lists the limits and their reasons.
 //
 // The package imports nothing, so that every layer can use it.
+//
+// This package is not part of the supported API and may change in any version.
 package apierr
 
 // A Reason identifies the cause of an error for programs. It is sent to clients as it is, and does

@@ -8,11 +8,12 @@ import (
 )
 
 // supported lists the packages whose API other modules can rely on.
-var supported = []string{"client", "tuple", "schema", "server", "proto"}
+var supported = []string{"client", "tuple", "schema", "server", "proto", "replica", "pembatest", "iamclient"}
 
-// isSupported reports whether other modules can rely on the package in dir. Two packages below supported ones are exceptions.
+// isSupported reports whether other modules can rely on the package in dir. Some packages below supported ones are exceptions.
 func isSupported(dir string) bool {
-	return within(dir, supported) && !isInternal(dir) && !within(dir, []string{"schema/openfga", "server/restore"})
+	exceptions := []string{"schema/openfga", "server/restore", "client/failover", "proto/apierr", "proto/consistencytoken", "proto/virtualnet"}
+	return within(dir, supported) && !isInternal(dir) && !within(dir, exceptions)
 }
 
 func TestAPI_OtherPackagesSayThatTheyMayChange(t *testing.T) {

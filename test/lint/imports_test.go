@@ -78,11 +78,12 @@ var plan = []row{
 	{"store/backup", 1, []string{"store", "internal/system"}},
 	{"store", 1, []string{"tuple", "internal/system/prefetch", "internal/work"}},
 	{"tuple", 0, nil},
-	{"pembatest", 9, []string{everything}}, // runs a whole server inside an application's tests
-	{"client/bulk", 9, []string{"client", "tuple"}},
+	{"pembatest", testFloor, []string{everything}}, // runs a whole server inside an application's tests
+	{"client/bulk", 8, []string{"client", "tuple"}},
 	{"iamclient", 9, []string{"client", "proto", "tuple", "iam/credential"}},
-	{"replica", 9, []string{"authz", "check", "client", "commitlog", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
+	{"replica", 8, []string{"authz", "check", "client", "commitlog", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
 	{"client/failover", 8, []string{"proto"}},
+	{"client/sigv4", 1, []string{"proto"}}, // The tests of api/iam verify uploads with it.
 	// The client is on floor 8, so that not even the tests of floors 0 to 7 import it.
 	{"client", 8, []string{"proto", "tuple"}},
 	{"internal/pgconnect", 1, []string{"internal/system"}},
@@ -150,7 +151,7 @@ var homes = []home{
 	{"github.com/prometheus/client_golang", []string{"server", "cmd/pemba/internal/synccmd"}},
 	{"github.com/prometheus/common", []string{"server"}},               // writes metrics as text
 	{"github.com/prometheus/procfs", []string{"internal/system/proc"}}, // parses /proc
-	{"github.com/google/uuid", []string{"cluster", "authz", "validationfile", "client", "cmd", "bench", "test"}},
+	{"github.com/google/uuid", []string{"cluster", "authz", "validationfile", "cmd", "bench", "test"}},
 	{"github.com/oklog/ulid", []string{"authz", "cmd/pemba/internal/migrate"}}, // generates the IDs of OpenFGA stores and models
 	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},  // reads the memory limit of a container
 	{"github.com/klauspost/compress", []string{"audit", "store"}},              // provides zstd, which is much faster than gzip
@@ -165,6 +166,7 @@ var homes = []home{
 	// A sync follows PostgreSQL with this driver.
 	{"github.com/jackc/pgx", []string{"internal/pgconnect", "pglog", "dbsync", "test", "examples"}},
 	{"golang.org/x/mod/semver", []string{"authz"}},
+	{"golang.org/x/mod", nil}, // packs the modules for the test of "go install"
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench", "internal/system/gc", "test"}},
 
 	{"github.com/openfga/go-sdk", nil},

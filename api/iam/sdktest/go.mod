@@ -2,7 +2,12 @@ module github.com/pemba-authz/pemba/api/iam/sdktest
 
 go 1.26.0
 
-replace github.com/pemba-authz/pemba => ../../..
+replace (
+	github.com/pemba-authz/pemba => ../../..
+	github.com/pemba-authz/pemba/client => ../../../client
+	github.com/pemba-authz/pemba/proto => ../../../proto
+	github.com/pemba-authz/pemba/tuple => ../../../tuple
+)
 
 // The newest version with which v1 and v2 of the vendor's SDK both compile.
 replace github.com/yandex-cloud/go-genproto => github.com/yandex-cloud/go-genproto v0.118.0
@@ -12,6 +17,8 @@ require (
 	github.com/aws/aws-sdk-go-v2/credentials v1.22.2
 	github.com/aws/aws-sdk-go-v2/service/s3 v1.119.2
 	github.com/pemba-authz/pemba v0.0.0
+	github.com/pemba-authz/pemba/client v0.1.0
+	github.com/pemba-authz/pemba/proto v0.1.0
 	github.com/yandex-cloud/go-genproto v0.137.0
 	github.com/yandex-cloud/go-sdk v0.33.0
 	github.com/yandex-cloud/go-sdk/v2 v2.188.0
@@ -38,6 +45,7 @@ require (
 	github.com/hashicorp/go-cleanhttp v0.5.2 // indirect
 	github.com/hashicorp/go-multierror v1.1.1 // indirect
 	github.com/hashicorp/go-retryablehttp v0.7.7 // indirect
+	github.com/pemba-authz/pemba/tuple v0.1.0 // indirect
 	github.com/pkg/errors v0.9.1 // indirect
 	github.com/planetscale/vtprotobuf v0.6.1-0.20240319094008-0393e58bdf10 // indirect
 	go.uber.org/multierr v1.10.0 // indirect

@@ -1,4 +1,4 @@
-package bulk
+package bulktest
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -17,7 +18,7 @@ func TestWrite_TakesAccessAwayBeforeItGivesAccess(t *testing.T) {
 	c := openNode(t)
 	from := write(t, c, "doc:old#viewer@user:eve", "doc:old#banned@user:eve")
 	var written []uint64
-	config := Config{BatchSize: 1, Progress: func(p Progress) { written = append(written, p.Written) }}
+	config := bulk.Config{BatchSize: 1, Progress: func(p bulk.Progress) { written = append(written, p.Written) }}
 	p := newPlan(t, c, config, "doc:new#viewer@user:eve", "-doc:old#banned@user:eve", "doc:new#banned@user:eve", "-doc:old#viewer@user:eve")
 	result, err := p.Write(t.Context())
 	if err != nil || result.Created != 2 || result.Deleted != 2 {
@@ -32,12 +33,12 @@ func TestWrite_TakesAccessAwayBeforeItGivesAccess(t *testing.T) {
 func TestWrite_IsAtomicUpToTheLimitOfOneWrite(t *testing.T) {
 	c := openNode(t)
 	var lines []string
-	for i := range MaxBatchSize + 1 {
+	for i := range bulk.MaxBatchSize + 1 {
 		lines = append(lines, fmt.Sprintf("doc:%d#viewer@user:ann", i))
 	}
-	for size, wantWrites := range map[int]int{MaxBatchSize: 1, MaxBatchSize + 1: 2} {
+	for size, wantWrites := range map[int]int{bulk.MaxBatchSize: 1, bulk.MaxBatchSize + 1: 2} {
 		writes := 0
-		p := newPlan(t, c, Config{Progress: func(Progress) { writes++ }}, lines[:size]...)
+		p := newPlan(t, c, bulk.Config{Progress: func(bulk.Progress) { writes++ }}, lines[:size]...)
 		if _, err := p.Write(t.Context()); err != nil || writes != wantWrites || p.IsAtomic() != (wantWrites == 1) {
 			t.Errorf("%d updates: got %d writes, IsAtomic %v, %v; want %d writes", size, writes, p.IsAtomic(), err, wantWrites)
 		}
@@ -52,7 +53,7 @@ func TestWrite_IgnoresTheBytesOfABatchOnRequest(t *testing.T) {
 	}
 	for ignores, wantWrites := range map[bool]int{true: 1, false: 2} {
 		writes := 0
-		p := newPlan(t, c, Config{IgnoreBatchBytes: ignores, Progress: func(Progress) { writes++ }}, lines...)
+		p := newPlan(t, c, bulk.Config{IgnoreBatchBytes: ignores, Progress: func(bulk.Progress) { writes++ }}, lines...)
 		if _, err := p.Write(t.Context()); err != nil || writes != wantWrites {
 			t.Errorf("IgnoreBatchBytes %v: got %d writes, %v; want %d writes", ignores, writes, err, wantWrites)
 		}
@@ -66,7 +67,7 @@ func TestWrite_CarriesTheFencesOfASync(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	config := Config{BatchSize: 1, Sync: fence}
+	config := bulk.Config{BatchSize: 1, Sync: fence}
 	result, err := newPlan(t, c, config, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann").Write(t.Context())
 	if want := fence.Next().Next(); err != nil || result.Sync != want {
 		t.Fatalf("got the fence %+v, %v; want %+v", result.Sync, err, want)
@@ -84,34 +85,34 @@ func TestPlan_RefusesHazardsUnlessTheyAreAllowed(t *testing.T) {
 	for name, test := range map[string]struct {
 		schema string
 		lines  []string
-		want   Hazard
+		want   bulk.Hazard
 	}{
 		"members of a group that can be banned": {
 			lines: []string{"group:a#member@user:eve", "group:b#member@user:eve"},
-			want:  Hazard{MixedRelations, []string{"group#member"}},
+			want:  bulk.Hazard{Kind: bulk.MixedRelations, Names: []string{"group#member"}},
 		},
 		"a stored expiry is replaced": {
 			lines: []string{"doc:a#viewer@user:ann", "doc:b#viewer@user:ann"},
-			want:  Hazard{ReplacedConditions, []string{"doc#viewer"}},
+			want:  bulk.Hazard{Kind: bulk.ReplacedConditions, Names: []string{"doc#viewer"}},
 		},
 		"the schema changes": {
 			schema: strings.Replace(testSchema, "viewer - banned", "viewer", 1),
 			lines:  []string{"doc:b#viewer@user:ann"},
-			want:   Hazard{SchemaChange, []string{"doc#view"}},
+			want:   bulk.Hazard{Kind: bulk.SchemaChange, Names: []string{"doc#view"}},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := openNode(t)
 			write(t, c, stored)
-			config := Config{BatchSize: 1, Schema: test.schema}
+			config := bulk.Config{BatchSize: 1, Schema: test.schema}
 			p := newPlan(t, c, config, test.lines...)
-			if diff := cmp.Diff([]Hazard{test.want}, p.Hazards()); diff != "" {
+			if diff := cmp.Diff([]bulk.Hazard{test.want}, p.Hazards()); diff != "" {
 				t.Errorf("hazards (-want +got):\n%s", diff)
 			}
-			if _, err := p.Write(t.Context()); !errors.Is(err, ErrUnsafe) {
+			if _, err := p.Write(t.Context()); !errors.Is(err, bulk.ErrUnsafe) {
 				t.Errorf("Write returned %v, want ErrUnsafe", err)
 			}
-			if _, err := p.Import(t.Context(), ImportConfig{}); !errors.Is(err, ErrUnsafe) {
+			if _, err := p.Import(t.Context(), bulk.ImportConfig{}); !errors.Is(err, bulk.ErrUnsafe) {
 				t.Errorf("Import returned %v, want ErrUnsafe", err)
 			}
 			wantStored(t, c, stored)
@@ -128,13 +129,13 @@ func TestNewPlan_RefusesMistakesBeforeTheFirstWrite(t *testing.T) {
 	c := openNode(t)
 	replace := parseUpdates(t, "doc:a#viewer@user:ann", "doc:a#viewer@user:bob")
 	replace[0].Op = client.Replace
-	for want, updates := range map[string][]Update{
+	for want, updates := range map[string][]bulk.Update{
 		"owner":                   parseUpdates(t, "doc:a#viewer@user:ann", "doc:a#owner@user:ann"),
 		"different operations":    parseUpdates(t, "doc:a#viewer@user:ann", "-doc:a#viewer@user:ann"),
 		"no valid operation":      {{Tuple: replace[0].Tuple}},
 		"must fit into one write": replace,
 	} {
-		if _, err := NewPlan(t.Context(), c, Updates(updates...), Config{BatchSize: 1}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := bulk.NewPlan(t.Context(), c, bulk.Updates(updates...), bulk.Config{BatchSize: 1}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error with %q", err, want)
 		}
 	}
@@ -144,15 +145,15 @@ func TestNewPlan_RefusesMistakesBeforeTheFirstWrite(t *testing.T) {
 func TestWrite_StopsIfTheSourceChanges(t *testing.T) {
 	c := openNode(t)
 	updates := parseUpdates(t, "doc:a#viewer@user:eve", "doc:a#banned@user:eve")
-	source := func(yield func(Update, error) bool) { Updates(updates...)(yield) }
-	for _, remaining := range [][]Update{updates[:1], nil} {
+	source := func(yield func(bulk.Update, error) bool) { bulk.Updates(updates...)(yield) }
+	for _, remaining := range [][]bulk.Update{updates[:1], nil} {
 		all := updates
-		p, err := NewPlan(t.Context(), c, source, Config{BatchSize: 1})
+		p, err := bulk.NewPlan(t.Context(), c, source, bulk.Config{BatchSize: 1})
 		if err != nil {
 			t.Fatal(err)
 		}
 		updates = remaining
-		if _, err := p.Write(t.Context()); !errors.Is(err, ErrSourceChanged) {
+		if _, err := p.Write(t.Context()); !errors.Is(err, bulk.ErrSourceChanged) {
 			t.Errorf("with %d updates left: got %v, want ErrSourceChanged", len(remaining), err)
 		}
 		updates = all
@@ -164,10 +165,12 @@ func TestWrite_NamesTheBatchThatFailed(t *testing.T) {
 	c := openNode(t)
 	from := checkpoint(t, c)
 	write(t, c, "doc:b#viewer@user:ann")
-	config := Config{BatchSize: 1, Preconditions: []client.Precondition{client.UpdatesUnchanged(from)}}
+	config := bulk.Config{BatchSize: 1, Preconditions: []client.Precondition{client.UpdatesUnchanged(from)}}
 	result, err := newPlan(t, c, config, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann", "doc:c#viewer@user:ann").Write(t.Context())
-	var failed *BatchError
-	if !errors.As(err, &failed) || !isConflict(err) || failed.Batch[0].Origin != 1 || result.Written != 1 {
+	var failed *bulk.BatchError
+	var refusal *client.Error
+	if !errors.As(err, &failed) || !errors.As(err, &refusal) || refusal.Reason != client.ReasonPreconditionFailed ||
+		failed.Batch[0].Origin != 1 || result.Written != 1 {
 		t.Fatalf("got %+v, %#v; want one written update and a failed precondition for the second", result, err)
 	}
 	wantStored(t, c, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
@@ -180,8 +183,8 @@ func TestUnorderedPlan_KeepsTheOrderOfItsSourceOnlyIfAllowed(t *testing.T) {
 	for _, test := range []struct {
 		allow bool
 		want  error
-	}{{false, ErrUnsafe}, {true, nil}} {
-		p, err := NewUnorderedPlan(c, Updates(parseUpdates(t, lines...)...), Config{BatchSize: 1, AllowUnsafe: test.allow})
+	}{{false, bulk.ErrUnsafe}, {true, nil}} {
+		p, err := bulk.NewUnorderedPlan(c, bulk.Updates(parseUpdates(t, lines...)...), bulk.Config{BatchSize: 1, AllowUnsafe: test.allow})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -195,8 +198,8 @@ func TestUnorderedPlan_KeepsTheOrderOfItsSourceOnlyIfAllowed(t *testing.T) {
 // Otherwise the schema would be replaced although a precondition does not hold.
 func TestNewPlan_RefusesPreconditionsWithASchema(t *testing.T) {
 	c := openNode(t)
-	config := Config{Schema: testSchema, Preconditions: []client.Precondition{client.SchemaUnchanged(checkpoint(t, c))}}
-	if _, err := NewPlan(t.Context(), c, Touch(), config); err == nil {
+	config := bulk.Config{Schema: testSchema, Preconditions: []client.Precondition{client.SchemaUnchanged(checkpoint(t, c))}}
+	if _, err := bulk.NewPlan(t.Context(), c, bulk.Touch(), config); err == nil {
 		t.Error("got a plan, want an error")
 	}
 }

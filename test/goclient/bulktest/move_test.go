@@ -1,4 +1,4 @@
-package bulk
+package bulktest
 
 import (
 	"fmt"
@@ -7,6 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -24,7 +25,7 @@ func openWithSingles(t *testing.T) *client.Client {
 func TestWrite_MovesObjectsInSingleRelations(t *testing.T) {
 	c := openWithSingles(t)
 	var got []string
-	config := Config{BatchSize: 2, AllowUnsafe: true, Progress: func(p Progress) {
+	config := bulk.Config{BatchSize: 2, AllowUnsafe: true, Progress: func(p bulk.Progress) {
 		var origins []any
 		for _, u := range p.Batch {
 			origins = append(origins, u.Origin)
@@ -38,7 +39,7 @@ func TestWrite_MovesObjectsInSingleRelations(t *testing.T) {
 	if diff := cmp.Diff([]string{"[6]", "[5 1]", "[4 2]", "[0 3]"}, got); diff != "" {
 		t.Errorf("the updates of the writes (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff([]Hazard{{MixedRelations, []string{"doc#rival"}}}, p.Hazards()); diff != "" {
+	if diff := cmp.Diff([]bulk.Hazard{{Kind: bulk.MixedRelations, Names: []string{"doc#rival"}}}, p.Hazards()); diff != "" {
 		t.Errorf("hazards (-want +got):\n%s", diff)
 	}
 	wantStored(t, c, "doc:a#owner@user:new", "doc:a#rival@user:new", "doc:b#rival@user:new")
@@ -49,7 +50,7 @@ func TestUndo_MovesObjectsBackUnlessTheyHaveMovedAgain(t *testing.T) {
 	from := checkpoint(t, c)
 	to := write(t, c, "-doc:a#rival@user:old", "doc:a#rival@user:new", "-doc:b#rival@user:old", "doc:b#rival@user:new", "-doc:c#rival@user:old")
 	write(t, c, "-doc:b#rival@user:new", "doc:b#rival@user:later", "doc:c#rival@user:later")
-	harness.Must(planUndo(t, c, UndoConfig{From: from, To: to}, Config{BatchSize: 1, AllowUnsafe: true}).Write(t.Context()))
+	harness.Must(planUndo(t, c, bulk.UndoConfig{From: from, To: to}, bulk.Config{BatchSize: 1, AllowUnsafe: true}).Write(t.Context()))
 	wantStored(t, c, "doc:a#owner@user:old", "doc:a#rival@user:old", "doc:b#rival@user:later", "doc:c#rival@user:later")
 }
 
@@ -57,7 +58,7 @@ func TestUndo_OfOnlyDeletionsLeavesMovedObjectsAlone(t *testing.T) {
 	c := openWithSingles(t)
 	from := checkpoint(t, c)
 	to := write(t, c, "-doc:a#rival@user:old", "doc:a#rival@user:new", "-doc:b#rival@user:old")
-	harness.Must(planUndo(t, c, UndoConfig{From: from, To: to, Only: Deleted}, Config{}).Write(t.Context()))
+	harness.Must(planUndo(t, c, bulk.UndoConfig{From: from, To: to, Only: bulk.Deleted}, bulk.Config{}).Write(t.Context()))
 	wantStored(t, c, "doc:a#owner@user:old", "doc:a#rival@user:new", "doc:b#rival@user:old", "doc:c#rival@user:old")
 }
 
@@ -66,7 +67,7 @@ func TestUndo_OfOneSubjectLeavesMovedObjectsAlone(t *testing.T) {
 	from := checkpoint(t, c)
 	to := write(t, c, "-doc:a#rival@user:old", "doc:a#rival@user:new", "-doc:b#rival@user:old", "-doc:c#rival@user:old")
 	write(t, c, "doc:c#rival@user:later")
-	config := UndoConfig{From: from, To: to, Filter: tuple.Filter{SubjectType: "user", SubjectID: "old"}}
-	harness.Must(planUndo(t, c, config, Config{}).Write(t.Context()))
+	config := bulk.UndoConfig{From: from, To: to, Filter: tuple.Filter{SubjectType: "user", SubjectID: "old"}}
+	harness.Must(planUndo(t, c, config, bulk.Config{}).Write(t.Context()))
 	wantStored(t, c, "doc:a#owner@user:old", "doc:a#rival@user:new", "doc:b#rival@user:old", "doc:c#rival@user:later")
 }

@@ -1,14 +1,15 @@
-package client
+package goclient
 
 import (
 	"fmt"
 	"testing"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 func TestExport_YieldsTheSchemaAndTheTuplesOfOneView(t *testing.T) {
-	c := open(t, Config{})
+	c := open(t, client.Config{})
 	const viewers = 5000
 	texts := []string{"doc:a#owner@user:ann"}
 	for i := range viewers {
@@ -17,9 +18,9 @@ func TestExport_YieldsTheSchemaAndTheTuplesOfOneView(t *testing.T) {
 	token := touch(t, c, texts...)
 	touch(t, c, "doc:later#viewer@user:ann")
 	for f, want := range map[tuple.Filter]int{{}: viewers + 1, {Relation: "owner"}: 1} {
-		var parts []ExportPart
+		var parts []client.ExportPart
 		got := 0
-		for part, err := range c.Export(t.Context(), ExportRequest{Filter: f, Consistency: Exactly(token)}) {
+		for part, err := range c.Export(t.Context(), client.ExportRequest{Filter: f, Consistency: client.Exactly(token)}) {
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -1,4 +1,4 @@
-package client
+package goclient
 
 import (
 	"context"
@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/test/testserver"
 )
 
@@ -21,7 +22,7 @@ func TestMerge_RandomHistory(t *testing.T) {
 	node := testserver.Open(t)
 	node.WriteSchema(schema)
 	servers := []*testserver.Server{node.Serve(testserver.Config{}), node.Serve(testserver.Config{})}
-	c, batches := counted(t, Config{Addrs: []string{servers[0].Addr, servers[1].Addr}, ReadYourWrites: true, Spread: true})
+	c, batches := counted(t, client.Config{Addrs: []string{servers[0].Addr, servers[1].Addr}, ReadYourWrites: true, Spread: true})
 	awaitReady(t, c)
 	touch(t, c, "doc:z#viewer@user:ann")
 	var workers sync.WaitGroup
@@ -34,17 +35,17 @@ func TestMerge_RandomHistory(t *testing.T) {
 				i := rng.IntN(4)
 				doc := fmt.Sprintf("doc:%d-%d", w, i)
 				if rng.IntN(8) == 0 {
-					op := Touch
+					op := client.Touch
 					if there[i] {
-						op = Delete
+						op = client.Delete
 					}
-					result, err := c.Write(context.Background(), WriteRequest{Updates: []Update{{op, parse(t, doc+"#viewer@user:ann")}}})
+					result, err := c.Write(context.Background(), client.WriteRequest{Updates: []client.Update{{Op: op, Tuple: parse(t, doc+"#viewer@user:ann")}}})
 					if err != nil {
 						t.Errorf("write: %v", err)
 						return
 					}
 					token = result.Token
-					there[i] = op == Touch
+					there[i] = op == client.Touch
 				}
 				checkHistory(t, rng, c, doc, there[i], token)
 			}
@@ -56,23 +57,23 @@ func TestMerge_RandomHistory(t *testing.T) {
 	}
 }
 
-func checkHistory(t *testing.T, rng *rand.Rand, c *Client, doc string, there bool, token string) {
+func checkHistory(t *testing.T, rng *rand.Rand, c *client.Client, doc string, there bool, token string) {
 	r := ask(t, doc+"#view@user:ann")
-	want := Denied
+	want := client.Denied
 	if there {
-		want = Allowed
+		want = client.Allowed
 	}
 	switch rng.IntN(5) {
 	case 0:
-		r.Consistency = Latest()
+		r.Consistency = client.Latest()
 	case 1:
 		if token != "" {
-			r.Consistency = AtLeast(token)
+			r.Consistency = client.AtLeast(token)
 		}
 	case 2:
-		r.Object.ID, want = "z", Allowed
+		r.Object.ID, want = "z", client.Allowed
 	case 3:
-		r.Subject.ID, want = "bob", Denied
+		r.Subject.ID, want = "bob", client.Denied
 	}
 	ctx := context.Background()
 	if rng.IntN(4) == 0 {

@@ -1,4 +1,4 @@
-package client
+package goclient
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/client"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -34,7 +35,7 @@ func (s faultyImport) RecvMsg(m any) error {
 
 // openWithLostAnswer returns a client whose first import stream breaks instead of acknowledging the
 // second tuple. later replaces the following import streams.
-func openWithLostAnswer(t *testing.T, later func(grpc.ClientStream) grpc.ClientStream) *Client {
+func openWithLostAnswer(t *testing.T, later func(grpc.ClientStream) grpc.ClientStream) *client.Client {
 	isFirst := true
 	intercept := func(
 		ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, next grpc.Streamer, o ...grpc.CallOption,
@@ -54,12 +55,12 @@ func openWithLostAnswer(t *testing.T, later func(grpc.ClientStream) grpc.ClientS
 			return nil
 		}}, nil
 	}
-	return open(t, Config{DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(intercept)}})
+	return open(t, client.Config{DialOptions: []grpc.DialOption{grpc.WithStreamInterceptor(intercept)}})
 }
 
 // importTwoBatches imports two batches of one tuple. It sends the second one when the first one is
 // durable, so that they have different revisions.
-func importTwoBatches(t *testing.T, c *Client) (ImportResult, error) {
+func importTwoBatches(t *testing.T, c *client.Client) (client.ImportResult, error) {
 	ann, bob := parse(t, "doc:a#viewer@user:ann"), parse(t, "doc:a#viewer@user:bob")
 	firstIsDurable := make(chan struct{})
 	reportDurable := sync.OnceFunc(func() { close(firstIsDurable) })
@@ -75,7 +76,7 @@ func importTwoBatches(t *testing.T, c *Client) (ImportResult, error) {
 			}
 		}
 	}
-	return c.Import(t.Context(), ImportRequest{ID: "test", Batches: batches, Progress: func(r ImportResult) {
+	return c.Import(t.Context(), client.ImportRequest{ID: "test", Batches: batches, Progress: func(r client.ImportResult) {
 		if r.Durable > 0 {
 			reportDurable()
 		}
@@ -105,7 +106,7 @@ func TestImport_ReturnsATokenThatCoversABatchWhoseAnswerWasLost(t *testing.T) {
 		t.Fatalf("got %+v, %v; want 2 durable tuples", result, err)
 	}
 	tuples := 0
-	for part, err := range c.Export(t.Context(), ExportRequest{Consistency: Exactly(result.Token)}) {
+	for part, err := range c.Export(t.Context(), client.ExportRequest{Consistency: client.Exactly(result.Token)}) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,15 +121,15 @@ func TestImport_ReportsAnUnknownOutcomeIfItCannotResume(t *testing.T) {
 	c := openWithLostAnswer(t, func(s grpc.ClientStream) grpc.ClientStream {
 		return faultyImport{s, func(*pb.ImportResponse) error { return status.Error(codes.Unauthenticated, "the key was revoked") }}
 	})
-	if result, err := importTwoBatches(t, c); reasonOf(err) != ReasonUnknownOutcome || result.Durable != 1 {
+	if result, err := importTwoBatches(t, c); reasonOf(err) != client.ReasonUnknownOutcome || result.Durable != 1 {
 		t.Errorf("got %+v, %v; want 1 durable tuple and an unknown outcome", result, err)
 	}
 }
 
 func TestImport_ReportsARefusalWhileItsInputWaits(t *testing.T) {
-	c := open(t, Config{})
+	c := open(t, client.Config{})
 	refused := parse(t, "doc:a#unknown@user:ann")
-	_, err := c.Import(t.Context(), ImportRequest{ID: "test", Batches: func(ctx context.Context, _ uint64) iter.Seq2[[]tuple.Tuple, error] {
+	_, err := c.Import(t.Context(), client.ImportRequest{ID: "test", Batches: func(ctx context.Context, _ uint64) iter.Seq2[[]tuple.Tuple, error] {
 		return func(yield func([]tuple.Tuple, error) bool) {
 			if yield([]tuple.Tuple{refused}, nil) {
 				<-ctx.Done()
@@ -136,7 +137,7 @@ func TestImport_ReportsARefusalWhileItsInputWaits(t *testing.T) {
 			}
 		}
 	}})
-	if got := reasonOf(err); got != ReasonNotInSchema {
-		t.Errorf("got %v with the reason %q, want %q", err, got, ReasonNotInSchema)
+	if got := reasonOf(err); got != client.ReasonNotInSchema {
+		t.Errorf("got %v with the reason %q, want %q", err, got, client.ReasonNotInSchema)
 	}
 }

@@ -1,25 +1,26 @@
-package bulk
+package bulktest
 
 import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 const expiringViewer = "doc:b#viewer@user:ann[expiration:2200-01-01T00:00:00Z]"
 
 // makeMistake deletes, changes and adds one tuple each, and returns the tokens around these changes.
-func makeMistake(t *testing.T, c *client.Client) UndoConfig {
+func makeMistake(t *testing.T, c *client.Client) bulk.UndoConfig {
 	t.Helper()
 	from := write(t, c, "doc:a#viewer@user:ann", expiringViewer)
 	write(t, c, "-doc:a#viewer@user:ann", "doc:b#viewer@user:ann", "doc:gone#viewer@user:ann")
-	return UndoConfig{From: from, To: write(t, c, "doc:c#viewer@user:ann", "-doc:gone#viewer@user:ann")}
+	return bulk.UndoConfig{From: from, To: write(t, c, "doc:c#viewer@user:ann", "-doc:gone#viewer@user:ann")}
 }
 
-func planUndo(t *testing.T, c *client.Client, selection UndoConfig, config Config) *Plan {
+func planUndo(t *testing.T, c *client.Client, selection bulk.UndoConfig, config bulk.Config) *bulk.Plan {
 	t.Helper()
-	u, err := NewUndo(t.Context(), c, selection)
+	u, err := bulk.NewUndo(t.Context(), c, selection)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,12 +33,12 @@ func planUndo(t *testing.T, c *client.Client, selection UndoConfig, config Confi
 
 func TestUndo_RevertsTheSelectedChanges(t *testing.T) {
 	for name, test := range map[string]struct {
-		only   ChangeKind
+		only   bulk.ChangeKind
 		filter tuple.Filter
 		want   []string
 	}{
 		"all":          {want: []string{"doc:a#viewer@user:ann", expiringViewer}},
-		"only deleted": {only: Deleted, want: []string{"doc:a#viewer@user:ann", "doc:b#viewer@user:ann", "doc:c#viewer@user:ann"}},
+		"only deleted": {only: bulk.Deleted, want: []string{"doc:a#viewer@user:ann", "doc:b#viewer@user:ann", "doc:c#viewer@user:ann"}},
 		"a filter":     {filter: tuple.Filter{Type: "doc", ID: "c"}, want: []string{"doc:b#viewer@user:ann"}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -45,7 +46,7 @@ func TestUndo_RevertsTheSelectedChanges(t *testing.T) {
 			selection := makeMistake(t, c)
 			selection.Only = test.only
 			selection.Filter = test.filter
-			if _, err := planUndo(t, c, selection, Config{}).Write(t.Context()); err != nil {
+			if _, err := planUndo(t, c, selection, bulk.Config{}).Write(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			wantStored(t, c, test.want...)
@@ -57,7 +58,7 @@ func TestUndo_LeavesTuplesAloneThatChangedAgain(t *testing.T) {
 	c := openNode(t)
 	selection := makeMistake(t, c)
 	write(t, c, "-doc:b#viewer@user:ann")
-	p := planUndo(t, c, selection, Config{})
+	p := planUndo(t, c, selection, bulk.Config{})
 	// Access that is granted and revoked after planning must stay revoked.
 	write(t, c, "doc:a#viewer@user:ann")
 	write(t, c, "-doc:a#viewer@user:ann")
@@ -73,7 +74,7 @@ func TestUndo_RestoresBansBeforeGrants(t *testing.T) {
 	from := write(t, c, "doc:a#viewer@user:eve", "doc:a#banned@user:eve")
 	write(t, c, "-doc:a#viewer@user:eve")
 	to := write(t, c, "-doc:a#banned@user:eve")
-	if _, err := planUndo(t, c, UndoConfig{From: from, To: Now}, Config{BatchSize: 1}).Write(t.Context()); err != nil {
+	if _, err := planUndo(t, c, bulk.UndoConfig{From: from, To: bulk.Now}, bulk.Config{BatchSize: 1}).Write(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	wantHistory(t, c, to, "doc:a#banned@user:eve", "doc:a#viewer@user:eve")
@@ -82,8 +83,8 @@ func TestUndo_RestoresBansBeforeGrants(t *testing.T) {
 func TestNewUndo_RefusesAnEmptyToken(t *testing.T) {
 	c := openNode(t)
 	token := checkpoint(t, c)
-	for _, config := range []UndoConfig{{From: token}, {To: token}} {
-		if _, err := NewUndo(t.Context(), c, config); err == nil {
+	for _, config := range []bulk.UndoConfig{{From: token}, {To: token}} {
+		if _, err := bulk.NewUndo(t.Context(), c, config); err == nil {
 			t.Errorf("%+v: got no error, want one", config)
 		}
 	}

@@ -1,9 +1,10 @@
-package client
+package goclient
 
 import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/test/testserver"
 )
 
@@ -11,9 +12,10 @@ import (
 func TestCopy_MeasuresItsAgeRarely(t *testing.T) {
 	node := testserver.Open(t)
 	node.WriteSchema(schema)
-	c := dial(t, Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}})
+	c := dial(t, client.Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}})
+	const pingInterval = time.Second
 	var first time.Time
-	for part, err := range c.Replicate(within(t, time.Minute), ReplicateRequest{}) {
+	for part, err := range c.Replicate(within(t, time.Minute), client.ReplicateRequest{}) {
 		switch {
 		case err != nil:
 			t.Fatal(err)
@@ -21,7 +23,7 @@ func TestCopy_MeasuresItsAgeRarely(t *testing.T) {
 		case first.IsZero():
 			first = part.Asked
 		default:
-			if pause := part.Asked.Sub(first); pause < maxPingInterval/2 {
+			if pause := part.Asked.Sub(first); pause < pingInterval/2 {
 				t.Errorf("a ping after %v", pause)
 			}
 			return

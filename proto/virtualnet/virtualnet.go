@@ -1,4 +1,7 @@
-package testserver
+// Package virtualnet lets the tests of the client and of the server run gRPC in virtual time.
+//
+// This package is not part of the supported API and may change in any version.
+package virtualnet
 
 import (
 	"context"
@@ -10,33 +13,36 @@ import (
 	"testing/synctest"
 
 	"google.golang.org/grpc/test/bufconn"
-
-	"github.com/pemba-authz/pemba/test/harness"
 )
 
-// Virtual is the in-memory network of the test that InVirtualTime is running. Outside such a test,
+// Current is the in-memory network of the test that InVirtualTime is running. Outside such a test,
 // it is nil.
-var Virtual *Network
+var Current *Network
 
 // InVirtualTime runs f in a bubble of synctest, so that timeouts take no time and do not depend
-// on the load of the machine. Servers and clients must use Virtual, so t must not be parallel.
+// on the load of the machine. Servers and clients must use Current, so t must not be parallel.
 func InVirtualTime(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
-	Virtual = new(Network)
-	defer func() { Virtual = nil }()
+	Current = new(Network)
+	defer func() { Current = nil }()
 	// The race detector has one context for all timers of a bubble and crashes when two
 	// processors use it (Go 1.26, runtime/time.go, unlockAndRun).
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, f)
 }
 
-// Listen returns a listener on the network Virtual if there is one, and on a free loopback port otherwise.
+// Listen returns a listener on the network Current if there is one, and on a free loopback port otherwise.
 func Listen(t testing.TB) net.Listener {
 	t.Helper()
-	if Virtual != nil {
-		return Virtual.Listen()
+	if Current != nil {
+		return Current.Listen()
 	}
-	return harness.Listen(t)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = listener.Close() })
+	return listener
 }
 
 // A Network connects clients to servers in memory.

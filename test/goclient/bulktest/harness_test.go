@@ -1,4 +1,4 @@
-package bulk
+package bulktest
 
 import (
 	"slices"
@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/testserver"
 	"github.com/pemba-authz/pemba/tuple"
@@ -43,23 +44,23 @@ func openNode(t *testing.T) *client.Client {
 
 // parseUpdates parses tuples to touch, and tuples to delete if they begin with "-". The Origin of an
 // update is its index.
-func parseUpdates(t *testing.T, lines ...string) []Update {
+func parseUpdates(t *testing.T, lines ...string) []bulk.Update {
 	t.Helper()
-	var updates []Update
+	var updates []bulk.Update
 	for i, line := range lines {
 		op := client.Touch
 		text, isDeletion := strings.CutPrefix(line, "-")
 		if isDeletion {
 			op = client.Delete
 		}
-		updates = append(updates, Update{Op: op, Tuple: harness.Tuple(t, text), Origin: i})
+		updates = append(updates, bulk.Update{Op: op, Tuple: harness.Tuple(t, text), Origin: i})
 	}
 	return updates
 }
 
-func newPlan(t *testing.T, c *client.Client, config Config, lines ...string) *Plan {
+func newPlan(t *testing.T, c *client.Client, config bulk.Config, lines ...string) *bulk.Plan {
 	t.Helper()
-	p, err := NewPlan(t.Context(), c, Updates(parseUpdates(t, lines...)...), config)
+	p, err := bulk.NewPlan(t.Context(), c, bulk.Updates(parseUpdates(t, lines...)...), config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +70,7 @@ func newPlan(t *testing.T, c *client.Client, config Config, lines ...string) *Pl
 // write makes one atomic change and returns its token.
 func write(t *testing.T, c *client.Client, lines ...string) string {
 	t.Helper()
-	result, err := newPlan(t, c, Config{}, lines...).Write(t.Context())
+	result, err := newPlan(t, c, bulk.Config{}, lines...).Write(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +79,7 @@ func write(t *testing.T, c *client.Client, lines ...string) string {
 
 func checkpoint(t *testing.T, c *client.Client) string {
 	t.Helper()
-	token, err := Checkpoint(t.Context(), c, "")
+	token, err := bulk.Checkpoint(t.Context(), c, "")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package client
+package goclient
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/test/testserver"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -15,11 +16,11 @@ import (
 func TestListCandidates_AcceptsAListOfObjects(t *testing.T) {
 	node := testserver.Open(t)
 	node.WriteSchema(schema)
-	c := dial(t, Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}})
+	c := dial(t, client.Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}})
 	token := touch(t, c, "doc:a#owner@user:ann", "doc:b#viewer@user:ann[adult]")
 	for _, through := range [][]string{nil, {"owner"}} {
-		r := CandidatesRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"},
-			Through: through, Consistency: AtLeast(token), Limit: 2}
+		r := client.CandidatesRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"},
+			Through: through, Consistency: client.AtLeast(token), Limit: 2}
 		found, err := c.ListCandidates(within(t, time.Minute), r)
 		slices.Sort(found.IDs)
 		if err != nil || found.TooMany || !slices.Equal(found.IDs, []string{"a", "b"}) {
@@ -41,7 +42,7 @@ func TestSearch_ChecksFewRowsForAMemberWhoSeesOneProject(t *testing.T) {
 			relation viewer: user
 			permission view = viewer & organization->member
 		}`)
-	c := dial(t, Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}})
+	c := dial(t, client.Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}})
 	tuples := []string{"organization:o#member@user:new", "project:p900#viewer@user:new"}
 	var table []string
 	for i := range 990 {
@@ -49,10 +50,10 @@ func TestSearch_ChecksFewRowsForAMemberWhoSeesOneProject(t *testing.T) {
 		tuples = append(tuples, "project:"+table[i]+"#organization@organization:o")
 	}
 	checked := 0
-	page, err := Search(within(t, time.Minute), c, SearchRequest[string]{
+	page, err := client.Search(within(t, time.Minute), c, client.SearchRequest[string]{
 		Type: "project", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "new"}, Through: []string{"organization"},
-		Consistency: AtLeast(touch(t, c, tuples...)), PageSize: 50, ID: func(id string) string { return id },
-		Rows: func(_ context.Context, q RowQuery[string]) (rows []string, _ error) {
+		Consistency: client.AtLeast(touch(t, c, tuples...)), PageSize: 50, ID: func(id string) string { return id },
+		Rows: func(_ context.Context, q client.RowQuery[string]) (rows []string, _ error) {
 			for _, id := range table {
 				matches := q.Candidates == nil || slices.Contains(q.Candidates.IDs, id) || slices.Contains(q.Candidates.SubjectIDs("organization"), "o")
 				if matches && len(rows) < q.Limit && (q.After == nil || id > *q.After) {

@@ -1,0 +1,36 @@
+package goclient
+
+import (
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/client"
+)
+
+func TestListPermissions_AreThoseThatCheckDoesNotDeny(t *testing.T) {
+	c := open(t, client.Config{})
+	token := touch(t, c, "doc:a#viewer@user:ann", "doc:a#viewer@user:kim[adult]")
+	list := func(question string) []client.Listed {
+		t.Helper()
+		q := ask(t, question)
+		got, err := c.ListPermissions(t.Context(), client.ListPermissionsRequest{Object: q.Object, Subject: q.Subject, Consistency: client.AtLeast(token)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return got
+	}
+	for question, want := range map[string][]client.Listed{
+		"doc:a#view@user:ann": {{ID: "view", Decision: client.Allowed}},
+		"doc:a#view@user:kim": {{ID: "view", Decision: client.Conditional, Missing: []string{"age"}}},
+		"doc:a#view@user:eve": nil,
+	} {
+		if diff := cmp.Diff(want, list(question)); diff != "" {
+			t.Errorf("%s (-want +got):\n%s", question, diff)
+		}
+	}
+	q := ask(t, "doc:a#view@robot:r2")
+	if _, err := c.ListPermissions(t.Context(), client.ListPermissionsRequest{Object: q.Object, Subject: q.Subject}); reasonOf(err) != "UNKNOWN_TYPE" {
+		t.Errorf("an unknown type: %v", err)
+	}
+}

@@ -1,0 +1,30 @@
+package goclient
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/pemba-authz/pemba/client"
+)
+
+func TestClient_ReadsItsOwnWrites(t *testing.T) {
+	c := open(t, client.Config{ReadYourWrites: true})
+	for i := range 50 {
+		text := fmt.Sprintf("doc:%d#view@user:ann", i)
+		token := touch(t, c, fmt.Sprintf("doc:%d#viewer@user:ann", i))
+		a, err := c.Check(t.Context(), ask(t, text))
+		if err != nil || !a.Allowed() || a.Token != token {
+			t.Fatalf("%s: %+v, %v", text, a, err)
+		}
+	}
+	result, err := c.Write(t.Context(), client.WriteRequest{Tenant: "default", Updates: []client.Update{{Op: client.Delete, Tuple: parse(t, "doc:0#viewer@user:ann")}}})
+	if _, at := c.Effective("", client.Consistency{}); err != nil || at != client.AtLeast(result.Token) {
+		t.Errorf("after a write that names the default tenant (%v), it is read at %v", err, at)
+	}
+	if _, at := c.Effective("other", client.Consistency{}); at != (client.Consistency{}) {
+		t.Errorf("another tenant is read at %v", at)
+	}
+	if _, at := c.Effective("", client.Any()); at != client.Any() {
+		t.Errorf("any is read at %v", at)
+	}
+}
