@@ -31,7 +31,8 @@ def pack_typescript(version: str, out: Path) -> None:
     if not (source / "node_modules").exists():
         subprocess.run(["npm", "ci", "--silent", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=source, check=True)
     files = {"README.md": (source / "README.md").read_bytes(), "dist/cjs/package.json": b'{ "type": "commonjs" }\n'}
-    for form, flags in {"esm": [], "cjs": ["--module", "commonjs", "--moduleResolution", "bundler"]}.items():
+    forms: dict[str, list[str]] = {"esm": [], "cjs": ["--module", "commonjs", "--moduleResolution", "bundler"]}
+    for form, flags in forms.items():
         with tempfile.TemporaryDirectory() as compiled:
             subprocess.run([source / "node_modules/.bin/tsc", "--project", source, "--outDir", compiled, *flags], check=True)
             # index.d.ts has the types of both entry points.
@@ -66,6 +67,7 @@ def pack_python(version: str, out: Path) -> None:
     metadata += [f"Requires-Python: {project['requires-python']}"] + [f"Requires-Dist: {name}" for name in project["dependencies"]]
     for extra, names in project["optional-dependencies"].items():
         metadata += [f"Provides-Extra: {extra}"] + [f'Requires-Dist: {name}; extra == "{extra}"' for name in names]
+    metadata += ["Description-Content-Type: text/markdown", "", (source / project["readme"]).read_text(encoding="utf-8").rstrip()]
 
     stem = f"{project['name'].replace('-', '_')}-{version}"
     files = {f"pemba/{path.name}": path.read_bytes() for path in sorted((source / "pemba").iterdir()) if path.suffix in (".py", ".typed")}

@@ -24,7 +24,8 @@ const vaultsPolicy = `schema: |-
 relationships: |-
 `
 
-// TestPython runs the files testdata/python/test_NAME.py with pytest. They test the places where a Python program lives.
+// TestPython runs the files testdata/python/test_NAME.py with pytest. They test the places where a Python program lives, and
+// the methods that the shared scenarios do not call.
 func TestPython(t *testing.T) {
 	t.Parallel()
 	var policy strings.Builder
@@ -40,7 +41,7 @@ func TestPython(t *testing.T) {
 	env := append(os.Environ(), "PEMBA_URL=http://"+plain.AwaitReady(), "PEMBA_TLS_URL=https://"+secure.AwaitReady(), "SSL_CERT_FILE="+authority.File,
 		"PYTEST_DISABLE_PLUGIN_AUTOLOAD=1")
 
-	for _, name := range []string{"gunicorn", "processes", "loops", "fastapi"} {
+	for _, name := range []string{"gunicorn", "processes", "loops", "fastapi", "network", "api"} {
 		t.Run(name, func(t *testing.T) {
 			cmd := exec.Command("python3", "-m", "pytest", "--quiet", "-p", "no:cacheprovider", "test_"+name+".py")
 			cmd.Dir, cmd.Env = "testdata/python", env

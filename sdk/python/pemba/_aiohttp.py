@@ -2,7 +2,7 @@
 
 import asyncio
 import weakref
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable
 from typing import Any
 
 import aiohttp
@@ -23,20 +23,28 @@ class AsyncIO(IO):
         if pool is None or not pool.connector.is_usable():
             pool = pools[self] = _Pool()
             await anext(pool.lifetime)
-        connector, url = pool.connector, attempt.node.url
-        options: dict[str, Any] = {"ssl": self.tls_context()} if url.startswith("https:") else {}
+        connector, url, proxy, headers = pool.connector, attempt.node.url, attempt.node.proxy, attempt.headers
+        options: dict[str, Any] = {"proxy": proxy.url} if proxy else {}
+        if url.startswith("https:"):
+            options |= {"ssl": self.tls_context(), "proxy_headers": proxy.headers if proxy else None}
+        elif proxy:
+            headers = headers | proxy.headers
         # A session is cheap. One that outlived the request would log an error whenever a program drops an event loop.
         session = aiohttp.ClientSession(connector=connector, connector_owner=False, cookie_jar=pool.no_cookies, timeout=_NO_TIMEOUT)
         previous = current_attempt.set(attempt)
         try:
             async with asyncio.timeout(attempt.time_left()):
-                response = await session.post(url + attempt.path, headers=attempt.headers, data=attempt.body, allow_redirects=False, **options)
+                response = await session.post(url + attempt.path, headers=headers, data=attempt.body, allow_redirects=False, **options)
         finally:
             session.detach()
             # The garbage collector closes an abandoned coroutine in another context.
             if current_attempt.get(None) is attempt:
                 current_attempt.reset(previous)
         return _Response(response, attempt, connector)
+
+    async def await_key(self, key: Awaitable[str], seconds: float) -> str:
+        async with asyncio.timeout(seconds):
+            return await key
 
     async def sleep(self, seconds: float) -> None:
         await asyncio.sleep(seconds)
@@ -112,7 +120,7 @@ class _Connector(aiohttp.TCPConnector):
 
 class _Response(Response):
     def __init__(self, response: aiohttp.ClientResponse, attempt: Attempt, connector: _Connector) -> None:
-        self.status = response.status
+        self.status, self.retry_after = response.status, response.headers.get("retry-after", "")
         self._response, self._attempt, self._connector = response, attempt, connector
 
     async def read(self) -> bytes:

@@ -4,13 +4,15 @@ A coroutine needs an event loop only if it suspends. With BlockingIO it never do
 """
 
 import functools
+import inspect
 import ssl
 import sys
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from ._client import AsyncClient
-from ._model import Consistency, ObjectQuery, Tuple
+from ._headers import Headers
+from ._model import UNSET, Consistency, ObjectQuery, Tuple
 from ._search import Row, RowQuery, SearchPage
 from ._urllib3 import BlockingIO
 
@@ -68,10 +70,12 @@ class Client:
     """A blocking client for one pemba cluster, with the arguments and the methods of AsyncClient. Threads and forked processes may share it."""
 
     def __init__(
-        self, urls: Sequence[str], *, key: str | None = None, tls: ssl.SSLContext | None = None, insecure: bool = False,
-        tenant: str = "default", timeout: float = 5.0, read_your_writes: bool = False,
+        self, urls: Sequence[str], *, key: str | Callable[[], str] | None = None, tls: ssl.SSLContext | None = None, insecure: bool = False,
+        tenant: str = "default", headers: Callable[[], Headers | None] | None = None, timeout: float = UNSET, read_your_writes: bool = False,
     ) -> None:
-        self._core = _Core(urls, key=key, tls=tls, insecure=insecure, tenant=tenant, timeout=timeout, read_your_writes=read_your_writes)
+        if inspect.iscoroutinefunction(key):
+            raise TypeError("the key function of a Client must not be asynchronous; use AsyncClient")
+        self._core = _Core(urls, key=key, tls=tls, insecure=insecure, tenant=tenant, headers=headers, timeout=timeout, read_your_writes=read_your_writes)
 
     def __enter__(self) -> "Client":
         return self
@@ -84,6 +88,8 @@ class Client:
     decide = _blocking(AsyncClient.decide)
     batch_check = _blocking(AsyncClient.batch_check)
     explain = _blocking(AsyncClient.explain)
+    list_permissions = _blocking(AsyncClient.list_permissions)
+    review = _blocking(AsyncClient.review)
     list_objects = _iterating(AsyncClient.list_objects)
     list_subjects = _iterating(AsyncClient.list_subjects)
     read_tuples = _iterating(AsyncClient.read_tuples)
@@ -91,11 +97,13 @@ class Client:
     write = _blocking(AsyncClient.write)
     delete_matching = _blocking(AsyncClient.delete_matching)
     watch = _iterating(AsyncClient.watch)
+    call = _blocking(AsyncClient.call)
+    stream = _iterating(AsyncClient.stream)
 
     def search(
         self, query: ObjectQuery, *, rows: Callable[[RowQuery[Row]], Sequence[Row]], id: Callable[[Row], str], page_size: int,
         after: Row | None = None, through: Sequence[str] = (), max_checks: int = 20_000, max_candidates: int = 10_000,
-        tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
     ) -> SearchPage[Row]:
         """Is like AsyncClient.search, but rows is an ordinary function."""
 
@@ -104,5 +112,5 @@ class Client:
 
         return _finish(self._core.search(
             query, rows=read_rows, id=id, page_size=page_size, after=after, through=through, max_checks=max_checks, max_candidates=max_candidates,
-            tenant=tenant, consistency=consistency, contextual=contextual,
+            tenant=tenant, headers=headers, consistency=consistency, contextual=contextual,
         ))

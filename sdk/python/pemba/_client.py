@@ -4,59 +4,73 @@ import secrets
 import ssl
 import time
 import uuid
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
+from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, TypeVar
+from typing import Any, Literal, TypeVar
 from urllib.parse import quote
 
-from . import _codec as codec, wire
+from . import _codec as codec, _general as general, wire
 from ._aiohttp import AsyncIO
-from ._codec import Message
-from ._errors import PembaError, ended_early, is_conclusive, no_decision, unknown_outcome
+from ._codec import MAX_BATCH, Message
+from ._errors import LOST_REASONS, PembaError, ended_early, is_conclusive, lost_writes, no_decision, unknown_outcome
+from ._headers import Headers, normalize
 from ._io import IO
 from ._model import (
-    Answer, AtLeast, BatchAnswer, Candidates, Change, Check, Consistency, Context, Deletion, Exactly, Explanation, Filter, ListedSubject, Object,
-    ObjectQuery, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
+    UNSET, Answer, AtLeast, BatchAnswer, Candidates, Change, Check, Consistency, Context, Deletion, Exactly, Explanation, Filter, ListedSubject,
+    Object, ObjectQuery, Result, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
 )
-from ._search import MAX_BATCH, Row, RowQuery, SearchPage, fill
+from ._search import Row, RowQuery, SearchPage, fill
 from ._tokens import WriteTokens
-from ._transport import Call, Transport
+from ._transport import Call, Key, Repeat, Transport
 
 T = TypeVar("T")
 
-# How long a watch or a deletion waits for a message, in seconds. A watch gets one at least every five seconds.
-_IDLE_TIMEOUT = 20.0
+# The timeouts of a client that has none, in seconds.
+_DEFAULT_TIMEOUT, _DELETION_TIMEOUT, _REVIEW_TIMEOUT = 5.0, 20.0, 60.0
+
+# How long a watch waits for a message, in seconds. It gets one at least every five seconds.
+_WATCH_TIMEOUT = 20.0
+
+# A socket takes no timeout that is much longer.
+_MAX_TIMEOUT = 2_000_000
 
 
 class AsyncClient:
     """A client for one pemba cluster. Create one for the whole program. Each process and each event loop gets connections of its own.
 
-    Calls that get no answer raise PembaError. Every call takes a tenant. Reads take a consistency, whose default is "any" unless
-    read_your_writes is set. Questions also take contextual tuples, which count as stored for that call.
+    Calls that get no answer raise PembaError. Every call takes a tenant, which must not be None, and headers, such as its x-request-id.
+    Reads take a consistency, whose default is "any" unless read_your_writes is set. Questions also take contextual tuples, which count
+    as stored for that call.
 
     Args:
         urls: The nodes of one cluster, such as "https://10.0.0.1:50051". The client uses one of them until it fails.
-        key: The client's key, as printed by "pemba key create".
+        key: The client's key, as printed by "pemba key create", or a function that returns it for each attempt. That of an AsyncClient may be
+            asynchronous. Nothing can interrupt a function that blocks, so it needs a timeout of its own.
+        headers: Returns further headers for each call, such as traceparent. It runs in the caller's context. A call's own headers win.
         tls: The authorities to trust and the certificate to present. By default, the client trusts those of the system.
         insecure: Allows sending the key without TLS to another machine.
         tenant: The tenant of calls that name none.
-        timeout: Limits a call with all its attempts, and the time that a list waits for more results, in seconds.
-        read_your_writes: Makes reads without a consistency include all acknowledged writes of this client.
+        timeout: Limits a whole call, and the time that a list waits for more results, in seconds. The default is 5, but 20 for
+            delete_matching and 60 for review.
+        read_your_writes: Makes reads without a consistency include all acknowledged writes of this client. If the cluster has lost one of
+            them, one read fails with OLD_INCARNATION, FOREIGN_TOKEN or TOKEN_AHEAD. Repeat the recent writes then.
     """
 
     _io: type[IO] = AsyncIO
 
     def __init__(
-        self, urls: Sequence[str], *, key: str | None = None, tls: ssl.SSLContext | None = None, insecure: bool = False,
-        tenant: str = "default", timeout: float = 5.0, read_your_writes: bool = False,
+        self, urls: Sequence[str], *, key: Key = None, tls: ssl.SSLContext | None = None, insecure: bool = False, tenant: str = "default",
+        headers: Callable[[], Headers | None] | None = None, timeout: float = UNSET, read_your_writes: bool = False,
     ) -> None:
-        if not timeout > 0:
-            raise ValueError(f"the timeout must be positive, but is {timeout}")
+        if headers is not None and not callable(headers):
+            raise TypeError("the headers of a client must be a function that returns them")
         self._transport = Transport(self._io, urls, key, tls, insecure)
         self._tokens = WriteTokens() if read_your_writes else None
-        self._tenant = tenant
-        self._timeout = timeout
+        self._tenant = _validate_tenant(tenant)
+        self._headers = headers
+        self._timeout = None if timeout is UNSET else _validate_timeout(timeout)
         # How far the cluster's clock is ahead of this machine's, in seconds. A request ID must have the cluster's time.
         self._clock_offset = 0.0
 
@@ -70,43 +84,104 @@ class AsyncClient:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def check(self, check: Check, *, tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = ()) -> bool:
+    async def check(
+        self, check: Check, *, tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+    ) -> bool:
         """Reports whether a subject has a permission. A conditional decision is False."""
-        return (await self.decide(check, tenant=tenant, consistency=consistency, contextual=contextual)).allowed
+        return (await self.decide(check, tenant=tenant, headers=headers, consistency=consistency, contextual=contextual)).allowed
 
-    async def decide(self, check: Check, *, tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = ()) -> Answer:
+    async def decide(
+        self, check: Check, *, tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+    ) -> Answer:
         """Is like check, but also tells a conditional decision from a denial, and returns the consistency token."""
-        call, fields = self._call("PermissionService/Check", tenant), codec.encode_check(check)
+        call, fields = self._call("PermissionService/Check", tenant, headers), codec.encode_check(check)
         response: wire.CheckResponse = await self._read(call, consistency, contextual, lambda scope: self._transport.unary(call, scope | fields))
         result = codec.require_decision(response)
         return Answer(result.decision, result.missing, None, response["token"])
 
     async def batch_check(
-        self, checks: Iterable[Check], *, tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+        self, checks: Iterable[Check], *,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
     ) -> BatchAnswer:
-        """Answers 1 to 1,000 checks at one revision, in their order. If a single check fails, only its result has an error."""
-        call, items = self._call("PermissionService/BatchCheck", tenant), [codec.encode_check(check) for check in checks]
-        response: wire.BatchCheckResponse = await self._read(call, consistency, contextual, lambda scope: self._transport.unary(call, scope | {"items": items}))
-        if len(response.get("results", [])) != len(items):
-            raise no_decision()
-        return BatchAnswer([codec.decode_result(result) for result in response["results"]], response["token"])
+        """Answers any number of checks at one revision, in their order. If a single check fails, only its result has an error."""
+        call, contextual = self._call("PermissionService/BatchCheck", tenant, headers), list(contextual)
+        # An empty batch sends no request, but must not hide mistakes.
+        _scope(call, contextual)
+        codec.encode_consistency("any" if consistency is None else consistency)
+        results: list[Result] = []
+        token = ""
+        for items in codec.split_batch([codec.encode_check(check) for check in checks]):
+            response: wire.BatchCheckResponse = await self._read(
+                call, Exactly(token) if results else consistency, contextual, lambda scope: self._transport.unary(call, scope | {"items": items})
+            )
+            if len(response.get("results", [])) != len(items):
+                raise no_decision()
+            results += map(codec.decode_result, response["results"])
+            token = token or response["token"]
+        return BatchAnswer(results, token)
 
     async def explain(
-        self, check: Check, *, remedies: bool = False, tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+        self, check: Check, *, remedies: bool = False,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
     ) -> Explanation:
         """Answers a check and says why. With remedies, it also searches for changes that would reverse the decision."""
-        call, fields = self._call("PermissionService/Explain", tenant), codec.encode_check(check)
+        call, fields = self._call("PermissionService/Explain", tenant, headers), codec.encode_check(check)
         details: wire.ExplainResponse = await self._read(
             call, consistency, contextual, lambda scope: self._transport.unary(call, {"check": scope | fields, "remedies": remedies})
         )
         result = codec.decode_result(details if "error" in details else details["answer"])
-        return Explanation(result.decision, result.missing, result.error, details["text"], details)
+        reason = details["reason"]["text"] if "reason" in details else details["text"]
+        return Explanation(result.decision, result.missing, result.error, reason, details["text"], details)
+
+    async def list_permissions(
+        self, object: Object, subject: Subject, context: Context | None = None, *,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+    ) -> list[str]:
+        """Returns the permissions for which check would be True. It raises PembaError if one cannot be decided."""
+        call = self._call("PermissionService/ListPermissions", tenant, headers)
+        fields = {"object": codec.encode_object(object), "subject": codec.encode_subject(subject), "contextJson": codec.encode_context(context)}
+        response: wire.ListPermissionsResponse = await self._read(call, consistency, contextual, lambda scope: self._transport.unary(call, scope | fields))
+        if not response.get("token"):
+            raise ended_early()
+        return [listed["name"] for listed in response["permissions"] if codec.require_decision(listed).allowed]
+
+    async def review(
+        self, target: Object | Subject | Literal["all"], *, permission: str = "", limit: int = 0, authors: bool = False,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None,
+    ) -> wire.ReviewResponse:
+        """Says who has access to an Object, what a Subject may access, or both for "all" of the tenant; see docs/guides/reviews.md.
+
+        Look at "incomplete" in the result, and at the decision of each row.
+
+        Args:
+            target: The ID "*" selects all objects or subjects of its type.
+            permission: Reviews only the permissions or relations with this name.
+            limit: Stops after this number of rows. The default and the maximum is 250,000.
+            authors: Looks up who has written the tuples. The key needs the scope "audit".
+        """
+        call = self._call("ReviewService/Review", tenant, headers, timeout=self._timeout or _REVIEW_TIMEOUT)
+        fields = codec.encode_review_target(target) | {"permission": permission, "limit": limit, "authors": authors}
+
+        async def run(scope: Message) -> Any:
+            try:
+                # One document is either complete or an error, so only a review that is too large for it comes as a stream.
+                return await self._transport.unary(call, scope | fields)
+            except PembaError as error:
+                if error.reason != "RESPONSE_TOO_LARGE":
+                    raise
+            return codec.merge_review([part async for part in self._transport.stream(call, lambda: scope | fields, resumes=False)])
+
+        response: wire.ReviewResponse = await self._read(call, consistency, (), run)
+        if not response.get("token"):
+            raise ended_early()
+        return response
 
     async def list_objects(
-        self, query: ObjectQuery, *, tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+        self, query: ObjectQuery, *,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
     ) -> AsyncGenerator[str, None]:
         """Yields the IDs of the objects for which check would be True. It raises PembaError if an object cannot be decided."""
-        call = self._call("PermissionService/ListObjects", tenant)
+        call = self._call("PermissionService/ListObjects", tenant, headers)
         async with aclosing(self._list(call, codec.encode_object_query(query), consistency, contextual)) as parts:
             async for part in parts:
                 for listed in part["objects"]:
@@ -114,19 +189,22 @@ class AsyncClient:
                         yield listed["id"]
 
     async def list_subjects(
-        self, query: SubjectQuery, *, tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+        self, query: SubjectQuery, *,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
     ) -> AsyncGenerator[ListedSubject, None]:
         """Yields subjects with their decisions. Being listed does not imply access, so test "allowed"."""
-        call = self._call("PermissionService/ListSubjects", tenant)
+        call = self._call("PermissionService/ListSubjects", tenant, headers)
         async with aclosing(self._list(call, codec.encode_subject_query(query), consistency, contextual)) as parts:
             async for part in parts:
                 for listed in part["subjects"]:
                     result = codec.require_decision(listed)
                     yield ListedSubject(result.decision, result.missing, None, listed["id"])
 
-    async def read_tuples(self, filter: Filter, *, tenant: str | None = None, consistency: Consistency | None = None) -> AsyncGenerator[Tuple, None]:
+    async def read_tuples(
+        self, filter: Filter, *, tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None,
+    ) -> AsyncGenerator[Tuple, None]:
         """Yields the stored tuples that match a filter."""
-        call = self._call("TupleService/Read", tenant)
+        call = self._call("TupleService/Read", tenant, headers)
         async with aclosing(self._list(call, {"filter": codec.encode_filter(filter)}, consistency, ())) as parts:
             async for part in parts:
                 for stored in part["tuples"]:
@@ -134,10 +212,10 @@ class AsyncClient:
 
     async def list_candidates(
         self, query: ObjectQuery, *, through: Sequence[str] = (), limit: int = 10_000,
-        tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
     ) -> Candidates | None:
         """Returns a filter that matches at least the permitted objects, or None if it would exceed the limit. Most programs use search."""
-        call = self._call("PermissionService/ListObjects", tenant)
+        call = self._call("PermissionService/ListObjects", tenant, headers)
         fields = codec.encode_object_query(query) | {"through": list(through), "limit": limit}
         try:
             # One document is either complete or an error. A stream of candidates has no end mark, so a proxy could shorten it unnoticed.
@@ -159,9 +237,11 @@ class AsyncClient:
     async def search(
         self, query: ObjectQuery, *, rows: Callable[[RowQuery[Row]], Awaitable[Sequence[Row]]], id: Callable[[Row], str], page_size: int,
         after: Row | None = None, through: Sequence[str] = (), max_checks: int = 20_000, max_candidates: int = 10_000,
-        tenant: str | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
     ) -> SearchPage[Row]:
         """Returns one page of the rows of your database on which a subject has a permission; see docs/guides/search.md.
+
+        The timeout limits each of its questions to pemba, and not the time of your database.
 
         Args:
             rows: Reads the next rows in a total order, so use the ID as the last sort key. Fewer rows than the limit signal the end.
@@ -173,6 +253,8 @@ class AsyncClient:
         """
         if page_size <= 0 or max_checks <= 0:
             raise ValueError("page_size and max_checks must be positive")
+        # A search without rows sends no request, but must not hide mistakes.
+        await self.batch_check([], tenant=tenant, headers=headers, consistency=consistency)
         page: SearchPage[Row] = SearchPage(rows=[], next=after)
         contextual = list(contextual)
         # Round 0 reads two pages without a filter. Round 1 fetches the candidates, and each later round doubles the rows.
@@ -183,7 +265,7 @@ class AsyncClient:
                 break
             if round == 1:
                 candidates = await self.list_candidates(
-                    query, through=through, limit=max_candidates, tenant=tenant, consistency=consistency, contextual=contextual
+                    query, through=through, limit=max_candidates, tenant=tenant, headers=headers, consistency=consistency, contextual=contextual
                 )
                 if candidates is not None and not candidates.ids and not any(candidates.subjects.values()):
                     page.next = None
@@ -196,7 +278,7 @@ class AsyncClient:
             checks = [Check(Object(query.type, text), query.permission, query.subject, query.context) for _, text in found if is_valid_id(text)]
             results = []
             if checks:
-                answer = await self.batch_check(checks, tenant=tenant, consistency=consistency, contextual=contextual)
+                answer = await self.batch_check(checks, tenant=tenant, headers=headers, consistency=consistency, contextual=contextual)
                 # All later calls read the same revision.
                 results, page.token, consistency = answer.results, answer.token, Exactly(answer.token)
             has_consumed_all = fill(page, page_size, found, iter(results))
@@ -209,9 +291,11 @@ class AsyncClient:
     async def write(
         self, *, create: Iterable[Tuple] = (), touch: Iterable[Tuple] = (), delete: Iterable[Tuple] = (), replace: Iterable[Tuple] = (),
         if_match: Iterable[Filter] = (), if_absent: Iterable[Filter] = (), if_unchanged_since: str | None = None,
-        metadata: Context | None = None, reason: str = "", request_id: str | None = None, tenant: str | None = None,
+        metadata: Context | None = None, reason: str = "", request_id: str | None = None, tenant: str = UNSET, headers: Headers | None = None,
     ) -> WriteResult:
         """Changes up to 10,000 tuples atomically and durably.
+
+        A write without tuples and preconditions does nothing, and has no token.
 
         If a node fails, the client repeats the request with the same request ID, so it takes effect once. After the reason UNKNOWN_OUTCOME,
         and after a cancellation, the change may or may not take effect. After any other error, this call has no effect, but an earlier
@@ -229,14 +313,18 @@ class AsyncClient:
             reason: One line for the audit trail.
             request_id: A UUIDv7, such as the request_id of an error with the reason UNKNOWN_OUTCOME. By default, the client makes one.
         """
-        call = self._call("TupleService/Write", tenant, reason)
+        call = self._call("TupleService/Write", tenant, headers, reason=reason)
         operations = {"OPERATION_CREATE": create, "OPERATION_TOUCH": touch, "OPERATION_DELETE": delete, "OPERATION_REPLACE": replace}
         updates = [{"operation": operation, "tuple": codec.encode_tuple(t)} for operation, tuples in operations.items() for t in tuples]
         preconditions: list[Message] = [{"tuplesMatch": codec.encode_filter(f)} for f in if_match]
         preconditions += [{"tuplesAbsent": codec.encode_filter(f)} for f in if_absent]
+        if if_unchanged_since == "":
+            raise ValueError("the token in if_unchanged_since is empty")
         if if_unchanged_since is not None:
             preconditions.append({"updatesUnchanged": if_unchanged_since})
         request: Message = {"tenant": call.tenant, "updates": updates, "preconditions": preconditions, "metadataJson": codec.encode_context(metadata)}
+        if not updates and not preconditions:
+            return WriteResult("", 0, 0, 0, 0)
         may_adjust_clock = not request_id
         while True:
             id = request_id or _new_request_id(time.time() + self._clock_offset)
@@ -253,18 +341,16 @@ class AsyncClient:
                     raise
                 self._clock_offset = datetime.fromisoformat(error.metadata["time"]).timestamp() - time.time()
                 may_adjust_clock = False
-        if self._tokens:
-            self._tokens.record(call.tenant, response["token"])
+        self._record(call, response["token"])
         counts = response["counts"]
         return WriteResult(response["token"], int(counts["created"]), int(counts["changed"]), int(counts["deleted"]), int(counts["unchanged"]))
 
-    async def delete_matching(self, filter: Filter, *, all: bool = False, reason: str = "", tenant: str | None = None) -> Deletion:
+    async def delete_matching(self, filter: Filter, *, all: bool = False, reason: str = "", tenant: str = UNSET, headers: Headers | None = None) -> Deletion:
         """Deletes the tuples that match a filter, up to 10,000 of them atomically. A filter with a type but no ID needs "all".
 
         A deletion has no request ID, so the client never repeats one that a node may have begun. It raises UNKNOWN_OUTCOME instead.
         """
-        call = self._call("TupleService/DeleteMatching", tenant, reason)
-        call.repeat, call.timeout = "once", max(call.timeout, _IDLE_TIMEOUT)
+        call = self._call("TupleService/DeleteMatching", tenant, headers, reason=reason, timeout=self._timeout or _DELETION_TIMEOUT, repeat="once")
         request = {"tenant": call.tenant, "filter": codec.encode_filter(filter), "all": all}
         deleted = 0
         try:
@@ -273,8 +359,7 @@ class AsyncClient:
                 last: wire.DeleteMatchingResponse | None = None
                 async for part in self._transport.stream(call, lambda: request):
                     last = part
-                    if self._tokens and part["token"]:
-                        self._tokens.record(call.tenant, part["token"])
+                    self._record(call, part["token"])
                 if last is None or not last["complete"] and last["deleted"] == "0":
                     raise ended_early()
                 deleted += int(last["deleted"])
@@ -286,14 +371,15 @@ class AsyncClient:
             raise
 
     async def watch(
-        self, *, after: str | None = None, filter: Filter | None = None, heartbeats: bool = False, tenant: str | None = None,
+        self, *, after: str | None = None, filter: Filter | None = None, heartbeats: bool = False, tenant: str = UNSET, headers: Headers | None = None,
     ) -> AsyncGenerator[Revision, None]:
         """Yields whole revisions in order and without gaps, after a consistency token or from now. It resumes after a failure.
 
         With heartbeats, it also yields a revision without changes every few seconds.
         """
-        call = self._call("TupleService/Watch", tenant)
-        call.repeat, call.timeout = "forever", _IDLE_TIMEOUT
+        call = self._call("TupleService/Watch", tenant, headers, timeout=_WATCH_TIMEOUT, repeat="forever")
+        if after == "":
+            raise ValueError("the token in after is empty; omit it to watch from now")
         # A revision may span several messages, and only the last one has a token. A resumed stream sends it from its beginning.
         parts: list[wire.WatchResponse] = []
 
@@ -313,49 +399,158 @@ class AsyncClient:
                 if revision.changes or revision.schema_changed or heartbeats:
                     yield revision
 
-    def _call(self, method: str, tenant: str | None, reason: str = "") -> Call:
-        tenant = self._tenant if tenant is None else tenant
-        if not tenant:
-            raise ValueError("the name of the tenant is empty")
-        return Call(method, tenant, self._timeout, {"pemba-reason": quote(reason, safe="")} if reason else {})
+    async def call(
+        self, method: str, request: Mapping[str, Any] | None = None, *,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, reason: str = "", timeout: float = UNSET,
+    ) -> Any:
+        """Calls any method, such as "SchemaService/ReadSchema", with the JSON of docs/reference/api.md. Module pemba.wire has the responses' types.
+
+        The messages of a stream come merged into one. Only a method that reads is repeated. Others raise UNKNOWN_OUTCOME if they may have begun.
+        """
+        if method.endswith("TupleService/Watch"):
+            raise ValueError("a watch has no end, so use watch or stream")
+        general_call = self._general_call(method, request, tenant, headers, consistency, reason, timeout)
+        call, description = general_call.call, general_call.method
+        with general_call.reporting_outcome():
+            response = await self._send_general(general_call, lambda message: self._transport.unary(call, message))
+        self._record(call, general.lookup(response, description.token))
+        return response
+
+    async def stream(
+        self, method: str, request: Mapping[str, Any] | None = None, *,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, reason: str = "", timeout: float = UNSET,
+    ) -> AsyncGenerator[Any, None]:
+        """Is like call, but yields the messages of a stream. After the first one, a failure ends it with an error."""
+        general_call = self._general_call(method, request, tenant, headers, consistency, reason, timeout)
+        call, description = general_call.call, general_call.method
+        if not description.streams:
+            raise ValueError(f"the method {method} has no stream, so use call")
+        with general_call.reporting_outcome():
+            begun = await self._send_general(general_call, lambda message: _Begun.first_of(self._transport.stream(call, lambda: message, resumes=False)))
+            async with aclosing(begun.messages()) as parts:
+                async for part in parts:
+                    self._record(call, general.lookup(part, description.token))
+                    yield part
+
+    def _general_call(
+        self, name: str, request: Mapping[str, Any] | None, tenant: str, headers: Headers | None, consistency: Consistency | None, reason: str, timeout: float,
+    ) -> general.GeneralCall:
+        method, request = general.describe(name), request or {}
+        tenant = general.choose_tenant(method, request, tenant)
+        general.validate_consistency(method, request, consistency)
+        call = self._call(
+            name, tenant, headers, reason=reason, timeout=None if timeout is UNSET else _validate_timeout(timeout),
+            repeat="until_timeout" if method.only_reads else "once",
+        )
+        return general.GeneralCall(call, method, general.with_value(request, method.tenant, call.tenant), consistency)
+
+    async def _send_general(self, general_call: general.GeneralCall, send: Callable[[Message], Awaitable[T]]) -> T:
+        path, request = general_call.method.consistency, general_call.request
+        if not path or general.lookup(request, path) is not UNSET:
+            return await send(request)
+        return await self._read(general_call.call, general_call.consistency, (), lambda scope: send(general.with_value(request, path, scope["consistency"])))
+
+    def _call(
+        self, method: str, tenant: str, headers: Headers | None, *, reason: str = "", timeout: float | None = None, repeat: Repeat = "until_timeout",
+    ) -> Call:
+        tenant = self._tenant if tenant is UNSET else _validate_tenant(tenant)
+        call = Call(method if "." in method else f"pemba.v1.{method}", tenant, timeout or self._timeout or _DEFAULT_TIMEOUT, {}, repeat)
+        call.headers = normalize(self._headers() if self._headers else None) | normalize(headers)
+        if reason:
+            call.headers["pemba-reason"] = quote(reason, safe="")
+        return call
+
+    def _record(self, call: Call, token: object) -> None:
+        if self._tokens and isinstance(token, str) and token:
+            self._tokens.record(call.tenant, token)
 
     async def _read(self, call: Call, consistency: Consistency | None, contextual: Iterable[Tuple], run: Callable[[Message], Awaitable[T]]) -> T:
-        """Runs a read with its consistency. If that is the token of a write and the cluster refuses it, the read runs again with "latest"."""
-        scope: Message = {"tenant": call.tenant}
-        if tuples := [codec.encode_tuple(t) for t in contextual]:
-            scope["contextualTuples"] = tuples
+        """Runs a read with its consistency, or else with the tokens of this client's writes.
+
+        Usually there is one token. After a failover, there may be an older one, whose write may be lost. The read then first runs with that
+        token, only to see whether the cluster accepts it.
+        """
+        scope = _scope(call, contextual)
 
         def run_at(at: Consistency) -> Awaitable[T]:
             return run(scope | {"consistency": codec.encode_consistency(at)})
 
         if consistency is not None:
             return await run_at(consistency)
-        if not self._tokens or not (token := self._tokens.newest(call.tenant)):
-            return await run_at("any")
-        try:
-            return await run_at(AtLeast(token))
-        except PembaError as error:
-            if not self._tokens.drop_if_refused(call.tenant, token, error):
-                raise
-        return await run_at("latest")
+        without_token: Consistency = "any"
+        while self._tokens and (tokens := self._tokens.of(call.tenant)):
+            try:
+                result = await run_at(AtLeast(tokens[0]))
+            except PembaError as error:
+                # OTHER_TENANT means that somebody has deleted the tenant on purpose.
+                if error.reason not in LOST_REASONS and error.reason != "OTHER_TENANT":
+                    raise
+                if self._tokens.forget(call.tenant, tokens[0]) and error.reason in LOST_REASONS:
+                    raise lost_writes(error) from error
+            else:
+                if len(tokens) == 1:
+                    return result
+                self._tokens.forget(call.tenant, tokens[0])
+                if isinstance(result, _Begun):
+                    await result.rest.aclose()
+            without_token = "latest"
+        return await run_at(without_token)
 
     async def _list(self, call: Call, fields: Message, consistency: Consistency | None, contextual: Iterable[Tuple]) -> AsyncGenerator[Any, None]:
         """Yields the messages of a list. After a failure, the cursor resumes it on another node at the same revision."""
         cursor: str | None = None
 
         # Only the first message can refuse the consistency, because the cursor replaces it afterwards.
-        async def begin(scope: Message) -> tuple[AsyncGenerator[Any, None], Any]:
-            stream = self._transport.stream(call, lambda: None if cursor == "" else scope | fields | {"cursor": cursor})
-            return stream, await anext(stream, None)
+        def begin(scope: Message) -> Awaitable[_Begun]:
+            return _Begun.first_of(self._transport.stream(call, lambda: None if cursor == "" else scope | fields | {"cursor": cursor}))
 
-        stream, part = await self._read(call, consistency, contextual, begin)
-        async with aclosing(stream):
-            while part is not None:
+        async with aclosing((await self._read(call, consistency, contextual, begin)).messages()) as parts:
+            async for part in parts:
                 cursor = part["cursor"]
                 yield part
-                part = await anext(stream, None)
         if cursor != "":
             raise ended_early()
+
+
+@dataclass
+class _Begun:
+    """A stream whose first message has arrived, so the node has accepted its consistency."""
+
+    # It is None if the stream has ended without a message.
+    first: Any
+    rest: AsyncGenerator[Any, None]
+
+    @staticmethod
+    async def first_of(stream: AsyncGenerator[Any, None]) -> "_Begun":
+        return _Begun(await anext(stream, None), stream)
+
+    async def messages(self) -> AsyncGenerator[Any, None]:
+        async with aclosing(self.rest):
+            if self.first is not None:
+                yield self.first
+            async for message in self.rest:
+                yield message
+
+
+def _scope(call: Call, contextual: Iterable[Tuple]) -> Message:
+    scope: Message = {"tenant": call.tenant}
+    if tuples := [codec.encode_tuple(t) for t in contextual]:
+        scope["contextualTuples"] = tuples
+    return scope
+
+
+def _validate_tenant(tenant: object) -> str:
+    if not isinstance(tenant, str):
+        raise TypeError(f"the tenant is {tenant!r}; pass its name, or omit the argument to use the default")
+    if not tenant:
+        raise ValueError("the name of the tenant is empty")
+    return tenant
+
+
+def _validate_timeout(seconds: float) -> float:
+    if not 0 < seconds <= _MAX_TIMEOUT:
+        raise ValueError(f"the timeout must be positive and at most {_MAX_TIMEOUT:,} seconds, but is {seconds}")
+    return seconds
 
 
 def _new_request_id(unix_time: float) -> str:

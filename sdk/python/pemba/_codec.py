@@ -1,6 +1,7 @@
 """Converts the values of _model from and to the JSON of pemba.v1. A node reads null as a missing field."""
 
 import json
+from collections.abc import Iterator
 from datetime import datetime, timezone
 from typing import Any
 
@@ -9,6 +10,12 @@ from ._errors import item_error, no_decision
 from ._model import UNSET, AtLeast, Caveat, Check, Consistency, Context, Decision, Exactly, Filter, Object, ObjectQuery, Result, Subject, SubjectQuery, Tuple
 
 Message = dict[str, Any]
+
+# A node's limit on the checks in a batch.
+MAX_BATCH = 1000
+
+# Limits the checks of one request, unless it has only one. It is far below a node's limit, because all large requests share a budget there.
+_MAX_BATCH_BYTES = 500_000
 
 
 def encode_time(time: object) -> str:
@@ -35,6 +42,21 @@ def encode_check(c: Check) -> Message:
     return {"object": encode_object(c.object), "permission": c.permission, "subject": encode_subject(c.subject), "contextJson": encode_context(c.context)}
 
 
+def split_batch(checks: list[Message]) -> Iterator[list[Message]]:
+    """Yields the checks in parts that each fit into a request."""
+    part: list[Message] = []
+    total = 0
+    for check in checks:
+        size = len(json.dumps(check))
+        if len(part) == MAX_BATCH or part and total + size > _MAX_BATCH_BYTES:
+            yield part
+            part, total = [], 0
+        part.append(check)
+        total += size
+    if part:
+        yield part
+
+
 def encode_object_query(q: ObjectQuery) -> Message:
     return {"type": q.type, "permission": q.permission, "subject": encode_subject(q.subject), "contextJson": encode_context(q.context)}
 
@@ -44,6 +66,16 @@ def encode_subject_query(q: SubjectQuery) -> Message:
         "object": encode_object(q.object), "permission": q.permission, "contextJson": encode_context(q.context),
         "subjectType": q.subject_type, "subjectRelation": q.subject_relation,
     }
+
+
+def encode_review_target(target: object) -> Message:
+    if isinstance(target, Subject):
+        return {"target": encode_subject(target), "asSubject": True}
+    if isinstance(target, Object):
+        return {"target": encode_object(target)}
+    if target == "all":
+        return {"all": True}
+    raise ValueError('the target of a review must be an Object, a Subject or "all"')
 
 
 def encode_tuple(t: Tuple) -> Message:
@@ -85,6 +117,18 @@ def decode_tuple(t: wire.Tuple) -> Tuple:
     caveat = Caveat(t["caveat"]["name"], decode_context(t["caveat"]["contextJson"])) if "caveat" in t else None
     expires = datetime.fromisoformat(t["expires"]) if "expires" in t else None
     return Tuple(Object(t["object"]["type"], t["object"]["id"]), t["relation"], decode_subject(t["subject"]), caveat, expires)
+
+
+def merge_review(parts: list[Message]) -> Message:
+    """Merges the messages of a review as a node does for one document."""
+    merged: Message = {}
+    for part in parts:
+        for name, value in part.items():
+            if isinstance(value, list):
+                merged.setdefault(name, []).extend(value)
+            elif not merged.get(name):
+                merged[name] = value
+    return merged
 
 
 _DECISIONS: dict[wire.Decision, Decision] = {"DECISION_ALLOWED": "allowed", "DECISION_DENIED": "denied", "DECISION_CONDITIONAL": "conditional"}

@@ -1,6 +1,7 @@
 """Errors, and what they say about repeating a request. The rules are those of client/failover/errors.go."""
 
 import json
+import re
 from collections.abc import Mapping
 from typing import Any, Literal, cast, get_args
 
@@ -16,7 +17,11 @@ _CODES: dict[int, Code] = dict(enumerate(get_args(Code)))
 
 _TEMPORARY_REASONS: set[Reason] = {
     "UNKNOWN_OUTCOME", "CANCELED", "OVERLOADED", "TOO_MANY_READS", "TOO_MANY_STREAMS", "TOO_MANY_REQUESTS", "TOO_MANY_BYTES", "SLOW_READER",
+    "RATE_LIMIT",
 }
+
+# A node refuses a token with these reasons if it does not have the write that has returned it.
+LOST_REASONS: set[Reason] = {"OLD_INCARNATION", "FOREIGN_TOKEN", "TOKEN_AHEAD"}
 
 
 class PembaError(Exception):
@@ -28,11 +33,12 @@ class PembaError(Exception):
         metadata: Further details, such as "value" and "fix".
         url: The node that has returned the error.
         request_id: After a write with the reason UNKNOWN_OUTCOME, the ID with which it is safe to repeat it.
+        retry_after: How many seconds the node has asked the client to wait, or None.
     """
 
     def __init__(
         self, message: str, code: Code = "unknown", *, reason: Reason | None = None, field: str | None = None,
-        metadata: Mapping[str, str] | None = None, url: str | None = None, request_id: str | None = None,
+        metadata: Mapping[str, str] | None = None, url: str | None = None, request_id: str | None = None, retry_after: float | None = None,
     ) -> None:
         super().__init__(message)
         self.code: Code = code
@@ -41,6 +47,7 @@ class PembaError(Exception):
         self.metadata = metadata or {}
         self.url = url
         self.request_id = request_id
+        self.retry_after = retry_after
 
     @property
     def is_temporary(self) -> bool:
@@ -66,6 +73,13 @@ def unknown_outcome(last: PembaError, fix: str, request_id: str | None = None) -
     return PembaError(message, "unknown", reason="UNKNOWN_OUTCOME", url=last.url, request_id=request_id)
 
 
+def lost_writes(refusal: PembaError) -> PembaError:
+    """Returns the error of the read that finds out that the cluster refuses the token of the client's own write."""
+    fix = "this client's recent writes may be lost: repeat them, above all those that take access away"
+    message = f"the cluster refuses the token of an acknowledged write ({refusal.reason}); {fix}"
+    return PembaError(message, refusal.code, reason=refusal.reason, metadata={**refusal.metadata, "fix": fix}, url=refusal.url)
+
+
 def no_decision() -> PembaError:
     return PembaError("the node's response has no decision that this client knows", "internal", reason="NO_DECISION")
 
@@ -80,21 +94,26 @@ def item_error(e: wire.Error) -> PembaError:
     return PembaError(e["message"], _CODES.get(e["code"], "unknown"), reason=cast(Reason, e["reason"]), field=e["field"] or None, metadata=metadata)
 
 
-def failure_error(url: str, failure: Any) -> PembaError:
+def failure_error(url: str, failure: Any, retry_after: str = "") -> PembaError:
     """Translates the JSON of a failed call."""
     details = {name: value for detail in failure.get("details", []) for name, value in detail.get("debug", {}).items()}
     field = next((violation["field"] for violation in details.get("fieldViolations", [])), None)
-    return PembaError(failure.get("message", ""), failure["code"], reason=details.get("reason"), field=field, metadata=details.get("metadata"), url=url)
+    # The header has only whole seconds.
+    delay = re.fullmatch(r"(\d+(?:\.\d+)?)s?", details.get("retryDelay") or retry_after)
+    return PembaError(
+        failure.get("message", ""), failure["code"], reason=details.get("reason"), field=field, metadata=details.get("metadata"), url=url,
+        retry_after=float(delay[1]) if delay else None,
+    )
 
 
-def response_error(url: str, status: int, body: bytes) -> PembaError:
+def response_error(url: str, status: int, retry_after: str, body: bytes) -> PembaError:
     """Translates a response whose status is not 200. It may come from a proxy."""
     try:
         failure = json.loads(body)
     except ValueError:
         failure = None
     if isinstance(failure, dict) and failure.get("code") in _CODES.values():
-        return failure_error(url, failure)
+        return failure_error(url, failure, retry_after)
     may_have_reached_node = status >= 500 or status in (408, 429)
     code: Code = "unavailable" if may_have_reached_node else "failed_precondition" if status >= 400 else "unknown"
     return PembaError(f"{url} has answered with the HTTP status {status}, but not as a pemba node does", code, url=url)

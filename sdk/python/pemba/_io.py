@@ -3,11 +3,13 @@
 import ssl
 import time
 from abc import ABC, abstractmethod
+from collections.abc import Awaitable
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Any
 
 from ._errors import PembaError
+from ._proxy import Proxy
 
 # How long an unused connection stays open, in seconds. A firewall may forget an older one without telling either end.
 KEEPALIVE = 5.0
@@ -16,8 +18,7 @@ KEEPALIVE = 5.0
 @dataclass(frozen=True)
 class Node:
     url: str
-    # What precedes the path of a method in the first line of a request.
-    target: str
+    proxy: Proxy | None
 
 
 @dataclass
@@ -32,6 +33,9 @@ class Attempt:
     deadline: float
     # IO sets this before it sends the first byte.
     is_sent: bool = False
+    # The transport sets these when the response has the status 200, and when a stream has delivered a message.
+    is_accepted: bool = False
+    has_delivered: bool = False
 
     def time_left(self) -> float:
         """Returns a positive number of seconds, or raises TimeoutError."""
@@ -47,6 +51,8 @@ current_attempt: ContextVar[Attempt] = ContextVar("pemba.attempt")
 
 class Response(ABC):
     status: int
+    # The header Retry-After, or "".
+    retry_after: str
 
     @abstractmethod
     async def read(self) -> bytes:
@@ -86,6 +92,10 @@ class IO(ABC):
     @abstractmethod
     async def post(self, attempt: Attempt) -> Response:
         """Sends a request, and waits for the headers of its response. It follows no redirect, and repeats nothing."""
+
+    @abstractmethod
+    async def await_key(self, key: Awaitable[str], seconds: float) -> str:
+        """Waits for the result of an asynchronous key function."""
 
     @abstractmethod
     async def sleep(self, seconds: float) -> None: ...

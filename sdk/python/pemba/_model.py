@@ -49,7 +49,8 @@ class Tuple:
     expires: datetime | None = None
 
 
-# The default of a filter's fields. It is not None, because a variable that is None by mistake must not match everything.
+# The default of a tenant and of a filter's fields. It is not None, because a variable that is None by mistake must not select another
+# tenant, or match everything.
 UNSET: Any = ...
 
 
@@ -154,8 +155,11 @@ class ListedSubject(Result):
 
 @dataclass(frozen=True)
 class Explanation(Result):
-    """A decision with its reasons: text is for people, and details has the paths, the evaluation tree and the remedies."""
+    """A decision with its reasons. details has the paths, the evaluation tree and the remedies."""
 
+    # A few lines for people, as "pemba why" prints them.
+    reason: str
+    # The same, followed by the whole evaluation.
     text: str
     details: wire.ExplainResponse
 
@@ -163,6 +167,7 @@ class Explanation(Result):
 @dataclass(frozen=True)
 class BatchAnswer:
     results: list[Result]
+    # It is empty after an empty batch, and AtLeast and Exactly refuse it then.
     token: str
 
 
@@ -179,6 +184,7 @@ class Candidates:
 class WriteResult:
     """What a write has done. Use the counts to notice, for example, that a revocation found nothing to delete."""
 
+    # It is empty after an empty write, and AtLeast and Exactly refuse it then.
     token: str
     created: int
     changed: int

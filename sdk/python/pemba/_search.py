@@ -8,9 +8,6 @@ from ._model import Candidates, Result, is_valid_id
 
 Row = TypeVar("Row")
 
-# A node's limit on the checks in a batch.
-MAX_BATCH = 1000
-
 
 @dataclass(frozen=True)
 class RowQuery(Generic[Row]):

@@ -1,50 +1,63 @@
-"""The consistency token of a client's newest write to each tenant."""
+"""The consistency tokens of a client's newest writes to each tenant."""
 
 import base64
+from typing import NamedTuple
 
-from ._errors import PembaError
 from ._process import current_process
 
 
-class WriteTokens:
-    def __init__(self) -> None:
-        self._by_tenant: dict[str, str] = {}  # guarded by the lock of the process
+class _Position(NamedTuple):
+    cluster: bytes
+    # The incarnations of the cluster and of the tenant. Together with the cluster, they name a history.
+    incarnations: list[int]
+    revision: int
 
-    def newest(self, tenant: str) -> str | None:
-        with current_process().lock:
-            return self._by_tenant.get(tenant)
+
+class WriteTokens:
+    """Keeps the newest token of each history. A token of a later history must not replace it, because its write may have been lost."""
+
+    def __init__(self) -> None:
+        # The oldest history is first. Changes need the lock of the process.
+        self._by_tenant: dict[str, tuple[str, ...]] = {}
+
+    def of(self, tenant: str) -> tuple[str, ...]:
+        return self._by_tenant.get(tenant, ())
 
     def record(self, tenant: str, token: str) -> None:
-        """Stores a token unless a newer one is known. Responses may arrive in another order than the writes took effect."""
+        """Stores a token unless a newer one of its history is known. Responses may arrive in another order than the writes took effect."""
         with current_process().lock:
-            if not _is_older(token, self._by_tenant.get(tenant, "")):
-                self._by_tenant[tenant] = token
+            self._by_tenant[tenant] = _insert(self.of(tenant), token)
 
-    def drop_if_refused(self, tenant: str, token: str, error: PembaError) -> bool:
-        """Reports whether the error says that the cluster no longer accepts the token, and if so forgets the token.
-
-        That happens after the cluster was restored, or the tenant was deleted and created again.
-        """
-        is_refused = error.reason in ("FOREIGN_TOKEN", "OLD_INCARNATION", "OTHER_TENANT", "TOKEN_AHEAD")
+    def forget(self, tenant: str, token: str) -> bool:
+        """Removes a token, and reports whether it was still there."""
         with current_process().lock:
-            if is_refused and self._by_tenant.get(tenant) == token:
-                del self._by_tenant[tenant]
-        return is_refused
+            tokens = self.of(tenant)
+            if rest := tuple(other for other in tokens if other != token):
+                self._by_tenant[tenant] = rest
+            else:
+                self._by_tenant.pop(tenant, None)
+            return token in tokens
 
 
-def _is_older(a: str, b: str) -> bool:
-    """Tokens of an unknown format or of different clusters cannot be compared, so neither is older."""
-    if not a.startswith("pt1_") or not b.startswith("pt1_"):
-        return False
-    (cluster_a, position_a), (cluster_b, position_b) = _parse(a), _parse(b)
-    return cluster_a == cluster_b and position_a < position_b
+def _insert(tokens: tuple[str, ...], token: str) -> tuple[str, ...]:
+    new = _parse(token)
+    for i, old in enumerate(map(_parse, tokens)):
+        if old.cluster != new.cluster:
+            continue
+        if old.incarnations == new.incarnations:
+            return tokens if new.revision < old.revision else (*tokens[:i], token, *tokens[i + 1 :])
+        if old.incarnations > new.incarnations:
+            return (*tokens[:i], token, *tokens[i:])
+    return (*tokens, token)
 
 
-def _parse(token: str) -> tuple[bytes, list[int]]:
+def _parse(token: str) -> _Position:
     """Reads the format of proto/consistencytoken: 16 bytes of the cluster, three varints and a checksum of 4 bytes.
 
-    The varints are the incarnations of the cluster and of the tenant, and the revision.
+    The varints are the incarnations of the cluster and of the tenant, and the revision. All tokens of other formats have the same position.
     """
+    if not token.startswith("pt1_"):
+        return _Position(b"", [], 0)
     raw = base64.urlsafe_b64decode(token.removeprefix("pt1_") + "==")
     position, value, shift = [], 0, 0
     for byte in raw[16:-4]:
@@ -53,4 +66,4 @@ def _parse(token: str) -> tuple[bytes, list[int]]:
         if byte < 0x80:
             position.append(value)
             value, shift = 0, 0
-    return raw[:16], position
+    return _Position(raw[:16], position[:2], position[2] if len(position) > 2 else 0)

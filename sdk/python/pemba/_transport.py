@@ -1,5 +1,6 @@
 """HTTP requests to the nodes of a cluster, with failover."""
 
+import inspect
 import ipaddress
 import json
 import math
@@ -7,7 +8,7 @@ import random
 import re
 import ssl
 import time
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from typing import Any, Literal
@@ -16,40 +17,53 @@ from urllib.parse import urlsplit
 from ._codec import Message
 from ._errors import PembaError, failure_error, may_have_applied, response_error
 from ._io import IO, Attempt, Node, Response
+from ._proxy import proxy_for
 
 # These bound the pause between two rounds of attempts, in seconds.
 _MIN_BACKOFF, _MAX_BACKOFF = 0.02, 1.0
+
+# The error of an HTTP library would quote a key with other characters.
+_KEY = re.compile(r"[ -~]*[!-~]")
+
+Repeat = Literal["until_timeout", "once", "forever"]
+Key = str | Callable[[], str | Awaitable[str]] | None
 
 
 
 @dataclass
 class Call:
-    """The settings and the state of one request or stream."""
+    """The settings and the state of one call, which may need several requests."""
 
-    # A method of pemba.v1, such as "PermissionService/Check".
+    # A method such as "pemba.v1.PermissionService/Check".
     method: str
     tenant: str
-    # Limits a request with all its attempts, or the time that a stream waits for a message, in seconds.
+    # Limits the whole call, or the time that a stream waits for a message, in seconds.
     timeout: float
-    headers: dict[str, str] = field(default_factory=dict)
-    # "once" makes no further attempt after one that may have taken effect. "forever" ignores the timeout and waits for the rate limit.
-    repeat: Literal["until_timeout", "once", "forever"] = "until_timeout"
+    headers: dict[str, str]
+    # "once" makes no further attempt after one that may have taken effect. "forever" applies the timeout only to each attempt.
+    repeat: Repeat = "until_timeout"
     # The transport sets this once an attempt may have taken effect.
     may_have_applied: bool = False
+    deadline: float = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.restart()
+
+    def restart(self) -> None:
+        self.deadline = math.inf if self.repeat == "forever" else time.monotonic() + self.timeout
 
 
 class Transport:
-    def __init__(self, io: type[IO], urls: Sequence[str], key: str | None, tls: ssl.SSLContext | None, insecure: bool) -> None:
+    def __init__(self, io: type[IO], urls: Sequence[str], key: Key, tls: ssl.SSLContext | None, insecure: bool) -> None:
         if isinstance(urls, str) or not urls:
             raise ValueError('urls must be a list such as ["http://127.0.0.1:50051"]')
-        # The error of an HTTP library would quote the key.
-        if key and not re.fullmatch(r"[ -~]*[!-~]", key):
+        if key and not callable(key) and not _KEY.fullmatch(key):
             raise ValueError("the key has a line break or another invalid character")
-        self.nodes = [_parse_node(url, has_secret=bool(key) and insecure is not True, has_tls=tls is not None) for url in urls]
+        self.nodes = [_parse_node(url, has_secret=(callable(key) or bool(key)) and insecure is not True, has_tls=tls is not None) for url in urls]
         # The index of the node that calls try first. It changes when that node fails.
         self.preferred = random.randrange(len(urls))
         self.io = io(tls)
-        self._key = key
+        self.key = key
         # These errors end an attempt. A ValueError or a KeyError means that the response is not a node's JSON.
         self._failures: tuple[type[Exception], ...] = (PembaError, ValueError, KeyError, *io.failures)
 
@@ -58,21 +72,22 @@ class Transport:
         body = json.dumps(request).encode()
         rounds = _Rounds(self, call)
         while True:
-            attempt = self._prepare(rounds, body, "application/json")
+            attempt = await self._prepare(rounds, body, "application/json")
             try:
                 with closing(await self._post(call, attempt)) as response:
                     return json.loads(await response.read_all())
             except self._failures as error:
                 await rounds.retry(attempt, error)
 
-    async def stream(self, call: Call, next_request: Callable[[], Message | None]) -> AsyncGenerator[Any, None]:
+    async def stream(self, call: Call, next_request: Callable[[], Message | None], *, resumes: bool = True) -> AsyncGenerator[Any, None]:
         """Yields the messages of a stream, and opens it again after a failure.
 
         Before each attempt, next_request returns the request that continues after the last message, or None if everything has been received.
+        Without resumes, there is no attempt after a message.
         """
         rounds = _Rounds(self, call)
         while request := next_request():
-            attempt = self._prepare(rounds, json.dumps(request).encode(), "application/x-ndjson")
+            attempt = await self._prepare(rounds, json.dumps(request).encode(), "application/x-ndjson")
             try:
                 rest = b""
                 with closing(await self._post(call, attempt)) as response:
@@ -81,6 +96,7 @@ class Transport:
                         for line in map(json.loads, lines):
                             if "result" not in line:
                                 raise failure_error(attempt.node.url, line["error"])
+                            attempt.has_delivered = True
                             yield line["result"]
                             rounds.restart()
                             attempt.deadline = rounds.attempt_deadline()
@@ -88,25 +104,42 @@ class Transport:
                     return
                 raise PembaError("the node has ended the stream", "unavailable", url=attempt.node.url)
             except self._failures as error:
-                await rounds.retry(attempt, error)
+                await rounds.retry(attempt, error, resumes=resumes)
 
-    def _prepare(self, rounds: "_Rounds", body: bytes, accept: str) -> Attempt:
+    async def _prepare(self, rounds: "_Rounds", body: bytes, accept: str) -> Attempt:
         call = rounds.call
+        if call.repeat == "once":
+            # An event loop that was stopped has not yet noticed the connections that a node has closed meanwhile.
+            await self.io.sleep(0)
         headers = {**call.headers, "content-type": "application/json", "accept": accept, "accept-encoding": "identity"}
-        if self._key:
-            headers["authorization"] = f"Bearer {self._key}"
+        if key := await self._ask_for_key(self.key, call) if callable(self.key) else self.key:
+            headers["authorization"] = f"Bearer {key}"
         # Proxies route by this header. The node explains a name that does not fit into it.
         if re.fullmatch(r"[!-~]{1,256}", call.tenant):
             headers["pemba-tenant"] = call.tenant
-        return Attempt(rounds.node, f"/pemba.v1.{call.method}", headers, body, rounds.attempt_deadline())
+        return Attempt(rounds.node, f"/{call.method}", headers, body, rounds.attempt_deadline())
+
+    async def _ask_for_key(self, function: Callable[[], str | Awaitable[str]], call: Call) -> str:
+        deadline = min(call.deadline, time.monotonic() + call.timeout)
+        try:
+            key = function()
+            if inspect.isawaitable(key):
+                key = await self.io.await_key(key, deadline - time.monotonic())
+        except Exception as error:
+            if isinstance(error, TimeoutError) and time.monotonic() >= deadline - _MIN_BACKOFF:
+                raise PembaError("timeout waiting for the key function", "deadline_exceeded") from error
+            raise PembaError(f"the key function has raised {type(error).__name__}", "unauthenticated") from error
+        if not isinstance(key, str) or not _KEY.fullmatch(key):
+            raise PembaError("the key function must return a string that is not empty, and has no line break or other invalid character", "unauthenticated")
+        return key
 
     async def _post(self, call: Call, attempt: Attempt) -> Response:
         """Makes one attempt, and returns a successful response."""
         response = await self.io.post(attempt)
         if response.status != 200:
             with closing(response):
-                raise response_error(attempt.node.url, response.status, await response.read_all())
-        call.may_have_applied = True
+                raise response_error(attempt.node.url, response.status, response.retry_after, await response.read_all())
+        call.may_have_applied = attempt.is_accepted = True
         return response
 
 
@@ -118,7 +151,8 @@ def _parse_node(text: str, *, has_secret: bool, has_tls: bool) -> Node:
         raise ValueError(f"tls is set, but the URL of {url.hostname} does not begin with https")
     if url.scheme == "http" and has_secret and not _is_loopback(url.hostname):
         raise ValueError(f"refusing to send the key without TLS to {url.hostname}; use https, or set insecure to allow it")
-    return Node(url.geturl().rstrip("/"), url.path.rstrip("/"))
+    # Without TLS, the key must stay on this machine, and a proxy may be on another.
+    return Node(url.geturl().rstrip("/"), None if url.scheme == "http" and has_secret else proxy_for(url))
 
 
 def _is_loopback(host: str) -> bool:
@@ -135,11 +169,14 @@ class _Rounds:
         self.call = call
         self._transport = transport
         self._index = transport.preferred
-        self.restart()
+        self._forget_failures()
 
     def restart(self) -> None:
         """Restarts the timeout, because the call has made progress."""
-        self._deadline = math.inf if self.call.repeat == "forever" else time.monotonic() + self.call.timeout
+        self.call.restart()
+        self._forget_failures()
+
+    def _forget_failures(self) -> None:
         self._failures = 0
         self._backoff = _MIN_BACKOFF
         # The last error with a reason, which says more than a failed connection does.
@@ -155,34 +192,50 @@ class _Rounds:
         if self.call.repeat == "forever":
             return now + self.call.timeout
         if self.call.repeat == "once" or len(self._transport.nodes) == 1:
-            return self._deadline
-        return (now + self._deadline) / 2
+            return self.call.deadline
+        return (now + self.call.deadline) / 2
 
-    async def retry(self, attempt: Attempt, cause: Exception) -> None:
+    async def retry(self, attempt: Attempt, cause: Exception, *, resumes: bool = True) -> None:
         """Waits until the next attempt may begin. It raises a PembaError if there must be none."""
         transport, call = self._transport, self.call
         error = self._explain(cause)
-        if may_have_applied(error) and attempt.is_sent:
-            call.may_have_applied = True
-        if not error.is_temporary and not (call.repeat == "forever" and error.reason == "RATE_LIMIT"):
+        has_begun = attempt.is_accepted or attempt.is_sent and may_have_applied(error)
+        call.may_have_applied |= has_begun
+        is_final = attempt.has_delivered and not resumes or call.repeat == "once" and has_begun
+        if error.reason == "RATE_LIMIT" and not is_final:
+            return await self._await_rate_limit(error)
+        # A node ends a stream when its key expires, and the function may have a new one.
+        needs_new_key = attempt.has_delivered and error.code == "unauthenticated" and callable(transport.key)
+        if not error.is_temporary and not needs_new_key:
             raise error
         failed = self._index
         self._index = (failed + 1) % len(transport.nodes)
         if transport.preferred == failed:
             transport.preferred = self._index
-        if call.repeat == "once" and call.may_have_applied:
+        if is_final:
             raise error
 
         if error.reason:
             self._refusal = error
         self._failures += 1
-        pause = 0.0
-        if self._failures % len(transport.nodes) == 0:
-            pause = random.uniform(self._backoff / 2, self._backoff)
-            self._backoff = min(2 * self._backoff, _MAX_BACKOFF)
-        if self._deadline - time.monotonic() <= pause + _MIN_BACKOFF:
+        pause = self._next_backoff() if self._failures % len(transport.nodes) == 0 else 0.0
+        if call.deadline - time.monotonic() <= pause + _MIN_BACKOFF:
             raise self._refusal or error
         await transport.io.sleep(pause)
+
+    async def _await_rate_limit(self, error: PembaError) -> None:
+        """Waits to ask the same node again, which has not begun the call."""
+        delay = error.retry_after or self._next_backoff()
+        spare = self.call.deadline - time.monotonic() - delay - _MIN_BACKOFF
+        if spare <= 0:
+            raise error
+        self._refusal = error
+        # The jitter keeps callers from returning together, and grows if they do.
+        await self._transport.io.sleep(delay + random.uniform(0, min(delay / 4 + self._next_backoff(), spare / 2)))
+
+    def _next_backoff(self) -> float:
+        backoff, self._backoff = self._backoff, min(2 * self._backoff, _MAX_BACKOFF)
+        return random.uniform(backoff / 2, backoff)
 
     def _explain(self, cause: Exception) -> PembaError:
         if isinstance(cause, PembaError):

@@ -12,6 +12,7 @@ import queue
 import ssl
 import threading
 import time
+from collections.abc import Awaitable, Coroutine
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -39,10 +40,12 @@ class BlockingIO(IO):
     async def post(self, attempt: Attempt) -> Response:
         pools, node = self._own_pools(), attempt.node
         pool = pools.by_node.get(node) or pools.by_node.setdefault(node, self._new_pool(node))
+        # A proxy gets the whole URL, unless it only provides a tunnel for TLS.
+        prefix = node.url if node.proxy and node.url.startswith("http:") else urlsplit(node.url).path
         previous = current_attempt.set(attempt)
         try:
             response = pool.urlopen(
-                "POST", node.target + attempt.path, body=attempt.body, headers=attempt.headers, timeout=attempt.time_left(),
+                "POST", prefix + attempt.path, body=attempt.body, headers=attempt.headers, timeout=attempt.time_left(),
                 retries=False, redirect=False, assert_same_host=False, preload_content=False,
             )
         except self.failures:
@@ -51,6 +54,11 @@ class BlockingIO(IO):
         finally:
             current_attempt.reset(previous)
         return _Response(response, pools)
+
+    async def await_key(self, key: Awaitable[str], seconds: float) -> str:
+        if isinstance(key, Coroutine):
+            key.close()
+        raise TypeError("the key function of a Client must not be asynchronous")
 
     async def sleep(self, seconds: float) -> None:
         time.sleep(seconds)
@@ -68,7 +76,9 @@ class BlockingIO(IO):
 
     def _new_pool(self, node: Node) -> Any:
         options: dict[str, Any] = {"ssl_context": _TLS(self.tls_context(), node)} if node.url.startswith("https:") else {}
-        manager: Any = urllib3.PoolManager(**options)
+        # Without these options, urllib3 leaves Nagle's algorithm on for a proxy.
+        options["socket_options"] = _HTTPConnection.default_socket_options
+        manager: Any = urllib3.ProxyManager(node.proxy.url, proxy_headers=node.proxy.headers, **options) if node.proxy else urllib3.PoolManager(**options)
         manager.pool_classes_by_scheme = {"http": _HTTPPool, "https": _HTTPSPool}
         return manager.connection_from_url(node.url)
 
@@ -97,7 +107,7 @@ class _Pools:
 
 class _Response(Response):
     def __init__(self, response: Any, pools: _Pools) -> None:
-        self.status = response.status
+        self.status, self.retry_after = response.status, response.headers.get("retry-after", "")
         self._response, self._pools = response, pools
         # Before version 2.2, urllib3 cannot return the bytes that have arrived without waiting for more.
         self._body: http.client.HTTPResponse = response._original_response

@@ -1,5 +1,6 @@
 """The driver for the Python clients. Its argument is Python or AsyncPython. ../godriver_test.go describes the commands."""
 import asyncio
+import contextvars
 import inspect
 import itertools
 import json
@@ -7,6 +8,7 @@ import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
+from pathlib import Path
 
 import pemba
 from pemba import Check, Filter, Object, ObjectQuery, Subject, SubjectQuery, Tuple
@@ -16,6 +18,7 @@ IS_ASYNC = sys.argv[1] == "AsyncPython"
 Client = pemba.AsyncClient if IS_ASYNC else pemba.Client
 loop = asyncio.new_event_loop()
 real_time = time.time
+context_headers = contextvars.ContextVar("context_headers", default=None)
 
 
 def wait(result):
@@ -55,7 +58,8 @@ def check_of(user, text, context=None):
 class Driver:
     def connect(self, tenant, seconds, key, *addrs):
         urls = [addr if "/" in addr else f"http://{addr}" for addr in addrs]
-        self.client = Client(urls, tenant=tenant, timeout=int(seconds), key=key.strip("-"), read_your_writes=True)
+        credential = (lambda: Path(key[1:]).read_text().strip()) if key.startswith("@") else key.strip("-")
+        self.client = Client(urls, tenant=tenant, timeout=float(seconds), key=credential, headers=context_headers.get, read_your_writes=True)
         return "ok"
 
     def check(self, document, permission, user, hour=None):
@@ -63,15 +67,36 @@ class Driver:
         return f"{answer.decision} {json.dumps(bool(answer))}"
 
     def checks(self, user, *texts):
+        return self.check_at_once([(check_of(user, text), None) for text in texts])
+
+    def tagged(self, user, *documents):
+        return self.check_at_once([(check_of(user, f"{id}/view"), {"x-request-id": f"req-{id}"}) for id in documents])
+
+    def check_at_once(self, calls):
         async def gather():
-            return await asyncio.gather(*(self.client.check(check_of(user, text)) for text in texts), return_exceptions=True)
+            return await asyncio.gather(*(self.client.check(check, headers=headers) for check, headers in calls), return_exceptions=True)
 
         if IS_ASYNC:
             results = wait(gather())
         else:
             with ThreadPoolExecutor(8) as pool:
-                results = [future.exception() or future.result() for future in [pool.submit(self.client.check, check_of(user, text)) for text in texts]]
+                futures = [pool.submit(self.client.check, check, headers=headers) for check, headers in calls]
+            results = [future.exception() or future.result() for future in futures]
         return ", ".join(describe(result) if isinstance(result, Exception) else json.dumps(result) for result in results)
+
+    def traced(self, traceparent, document, user):
+        context = contextvars.copy_context()
+        context.run(context_headers.set, {"traceparent": traceparent})
+        return json.dumps(context.run(lambda: wait(self.client.check(check_of(user, f"{document}/view")))))
+
+    def empty(self):
+        batch, written = wait(self.client.batch_check([])), wait(self.client.write(touch=[]))
+        guarded = outcome(lambda: wait(self.client.write(if_absent=[Filter(type="document", id="none")])))
+        return f"{len(batch.results)} {batch.token or 'none'}, +{written.created} -{written.deleted} {written.token or 'none'}, {guarded}"
+
+    def many(self, user, count):
+        answer = wait(self.client.batch_check(check_of(user, f"d{i}/view") for i in range(int(count))))
+        return f"{len(answer.results)} {sum(map(bool, answer.results))} {answer.token or 'none'}"
 
     def batch(self, user, *texts):
         answer = wait(self.client.batch_check(check_of(user, text) for text in texts))
@@ -135,7 +160,7 @@ class Driver:
         tokens = WriteTokens()
         for token in recorded:
             tokens.record("tenant", token)
-        return tokens.newest("tenant")
+        return " ".join(tokens.of("tenant"))
 
     def mistakes(self):
         client, check = self.client, check_of("ann", "plan/view")
@@ -147,6 +172,21 @@ class Driver:
             lambda: wait(client.check(check, consistency="pt1_token")),
             lambda: wait(client.check(check, consistency=pemba.AtLeast(None))),
             lambda: wait(client.check(check, tenant="")),
+            lambda: Client(["http://127.0.0.1:1"], tenant=None),
+            lambda: Client(["http://192.0.2.1"], key=lambda: "secret"),
+            lambda: wait(client.check(check, tenant=None)),
+            lambda: wait(client.batch_check([], tenant=None)),
+            lambda: wait(client.write(tenant=None)),
+            lambda: wait(client.search(ObjectQuery("document", "view", check.subject), rows=None, id=str, page_size=1, tenant=None)),
+            lambda: take(client.watch(tenant=None), 1),
+            lambda: wait(client.check(check, consistency=pemba.AtLeast(wait(client.write()).token))),
+            lambda: wait(client.batch_check([], consistency=wait(client.write()).token)),
+            lambda: wait(client.write(if_unchanged_since=wait(client.batch_check([])).token)),
+            lambda: wait(client.check(check, headers={"Authorization": "Bearer other"})),
+            lambda: wait(client.check(check, headers={"pemba-tenant": "other"})),
+            lambda: wait(client.check(check, headers={"content-length": "0"})),
+            lambda: wait(client.check(check, headers={"x-request-id": "a\r\nb: c"})),
+            lambda: wait(client.check(check, headers={"a b": "c"})),
             lambda: wait(client.check(check_of("ann", "plan/view", {"hour": float("nan")}))),
             lambda: wait(client.write(touch=[Tuple(check.object, "viewer", check.subject, expires=datetime(2200, 1, 1))])),
             lambda: wait(client.delete_matching(Filter(type="document", id="plan", relation=None))),

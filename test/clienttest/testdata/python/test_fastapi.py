@@ -1,9 +1,11 @@
 """Tests of an application with one global client. TestClient starts an event loop for each "with", or for each request without one."""
+import asyncio
+
 import pemba
 import pytest
 from fastapi import FastAPI
 from fastapi.testclient import TestClient
-from pemba.fastapi import require
+from pemba.fastapi import authorize, require
 from vaults import connect, opens
 
 client, app = connect(pemba.AsyncClient), FastAPI()
@@ -25,3 +27,8 @@ def test_with_a_loop_whose_end_closes_the_client(user, status):
     with TestClient(app) as http:
         assert [http.get(f"/{user}").status_code for _ in range(2)] == [status] * 2
         http.portal.call(client.close)
+
+
+def test_a_missing_tenant_is_not_the_default_one():
+    with pytest.raises(TypeError):
+        asyncio.run(authorize(client, opens("ann"), tenant=None))

@@ -1,5 +1,7 @@
 """What the tests here share. ../../python_test.go starts the nodes, on which Ann may open the vaults v0 to v2999, and Eve none."""
 import asyncio
+import contextlib
+import itertools
 import os
 
 import pemba
@@ -28,6 +30,21 @@ def vaults_of(user):
 def wait(result):
     """Returns the result of a call of either client."""
     return asyncio.run(result) if asyncio.iscoroutine(result) else result
+
+
+def take(items, count=None):
+    """Returns the first items of a stream of either client."""
+
+    async def collect():
+        found = []
+        async with contextlib.aclosing(items):
+            async for item in items:
+                found.append(item)
+                if len(found) == count:
+                    break
+        return found
+
+    return asyncio.run(collect()) if hasattr(items, "aclose") else list(itertools.islice(items, count))
 
 
 def gets_own_answers(client, user):

@@ -1,0 +1,31 @@
+"""The headers that a caller adds to a request."""
+
+import re
+from collections.abc import Mapping
+
+Headers = Mapping[str, str]
+
+# These carry the key and the tenant, or frame the request.
+_RESERVED = frozenset({
+    "authorization", "proxy-authorization", "pemba-tenant", "host", "connection", "keep-alive", "upgrade", "expect", "te", "trailer",
+    "transfer-encoding", "content-length", "content-type", "content-encoding", "accept", "accept-encoding",
+})
+
+_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
+_VALUE = re.compile(r"[\t -~]*")
+
+
+def normalize(headers: Headers | None) -> dict[str, str]:
+    """Returns the headers with their names in lower case. Its errors quote no value, because that may be a secret."""
+    if headers is None:
+        return {}
+    if not isinstance(headers, Mapping):
+        raise TypeError(f"headers must be a mapping from names to values, but their type is {type(headers).__name__}")
+    for name, value in headers.items():
+        if not isinstance(name, str) or not _NAME.fullmatch(name):
+            raise ValueError("the name of a header is empty, or has an invalid character")
+        if name.lower() in _RESERVED:
+            raise ValueError(f"the client sets the header {name} itself, so omit it")
+        if not isinstance(value, str) or not _VALUE.fullmatch(value):
+            raise ValueError(f"the value of the header {name} must be a string of printable ASCII characters")
+    return {name.lower(): value.strip() for name, value in headers.items()}

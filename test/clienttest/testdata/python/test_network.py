@@ -1,0 +1,217 @@
+"""Tests with something between the client and the node: a proxy, a slow network, or a refusal."""
+import asyncio
+import contextlib
+import contextvars
+import json
+import os
+import select
+import socket
+import socketserver
+import threading
+import time
+import traceback
+from http.client import parse_headers
+from urllib.parse import urlsplit
+
+import pemba
+import pytest
+from vaults import TLS_URL, connect, opens, take, vaults_of, wait
+
+pytestmark = pytest.mark.parametrize("kind", [pemba.Client, pemba.AsyncClient])
+
+ALLOWED = b'{"decision": "DECISION_ALLOWED", "token": "t"}'
+BEN = pemba.Tuple(pemba.Object("vault", "other"), "keeper", pemba.Subject("user", "ben"))
+
+
+def response(body, status=200):
+    return b"HTTP/1.1 %d X\r\nContent-Length: %d\r\nConnection: close\r\n\r\n%s" % (status, len(body), body)
+
+
+def rate_limit(delay):
+    details = [{"debug": {"reason": "RATE_LIMIT"}}, {"debug": {"retryDelay": delay}}]
+    return response(json.dumps({"code": "resource_exhausted", "details": details}).encode(), 429)
+
+
+@pytest.fixture(autouse=True)
+def without_proxies(monkeypatch):
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+
+
+@pytest.fixture
+def serve():
+    """Starts a server that gives each request the next answer, which is bytes or a function of the socket. It returns its URL and its requests."""
+    with contextlib.ExitStack() as servers:
+
+        def start(*answers):
+            requests, answers = [], list(answers)
+
+            class Handler(socketserver.StreamRequestHandler):
+                def handle(self):
+                    line, headers = self.rfile.readline().decode(), parse_headers(self.rfile)
+                    self.rfile.read(int(headers.get("content-length", 0)))
+                    requests.append({name.lower(): value for name, value in headers.items()} | {"line": line.rpartition(" ")[0]})
+                    answer = answers.pop(0) if len(answers) > 1 else answers[0]
+                    with contextlib.suppress(OSError):
+                        answer(self.connection) if callable(answer) else self.connection.sendall(answer)
+
+            server = servers.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler))
+            server.daemon_threads = True
+            threading.Thread(target=server.serve_forever, args=[0.01]).start()
+            servers.callback(server.shutdown)
+            return f"http://127.0.0.1:{server.server_address[1]}", requests
+
+        yield start
+
+
+def tunnel(client):
+    client.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+    with socket.create_connection(("127.0.0.1", urlsplit(TLS_URL).port)) as node:
+        while data := (source := select.select([client, node], [], [])[0][0]).recv(1 << 16):
+            (node if source is client else client).sendall(data)
+
+
+def test_a_proxy_is_a_tunnel_for_tls(kind, serve, monkeypatch):
+    url, requests = serve(tunnel)
+    monkeypatch.setenv("HTTPS_PROXY", url.replace("//", "//me:p%40ss@"))
+    assert wait(connect(kind, "https://localhost:1").check(opens("ann")))
+    assert [(r["line"], r["proxy-authorization"]) for r in requests] == [("CONNECT localhost:1", "Basic bWU6cEBzcw==")]
+
+
+def test_a_proxy_that_refuses_learns_no_key_and_begins_no_write(kind, serve, monkeypatch):
+    url, requests = serve(response(b"", 407))
+    password, key = "password1", "key1"
+    monkeypatch.setenv("HTTPS_PROXY", url.replace("//", f"//me:{password}@"))
+    with pytest.raises(pemba.PembaError) as raised:
+        wait(connect(kind, key=key, timeout=0.3).write(touch=[BEN]))
+    text = "".join(traceback.format_exception(raised.value)) + str(requests)
+    assert raised.value.reason is None and key not in text and password not in text
+
+
+@pytest.mark.parametrize("options, no_proxy, is_used", [
+    ({}, "", True), ({"key": "secret", "insecure": True}, "", True), ({"key": "secret"}, "", False), ({"key": lambda: "secret"}, "", False),
+    ({}, "example.com, 127.0.0.1", False), ({}, "127.0.0.0/8", False), ({}, "*", False),
+])
+def test_a_proxy_for_plain_requests(kind, serve, monkeypatch, options, no_proxy, is_used):
+    (proxy, proxied), (node, direct) = serve(response(ALLOWED)), serve(response(ALLOWED))
+    monkeypatch.setenv("http_proxy", proxy.replace("//", "//me:p%40ss@"))
+    monkeypatch.setenv("no_proxy", no_proxy)
+    assert wait(connect(kind, node, **options).check(opens("ann")))
+    want = [(f"POST {node}/pemba.v1.PermissionService/Check", "Basic bWU6cEBzcw==")] if is_used else []
+    assert [(r["line"], r["proxy-authorization"]) for r in proxied] == want and len(direct) == (not is_used)
+
+
+def test_a_certificate_for_another_address_is_refused(kind, serve, monkeypatch):
+    monkeypatch.setenv("HTTPS_PROXY", serve(tunnel)[0])
+    for host in ["192.0.2.1", "other.example.com"]:
+        with pytest.raises(pemba.PembaError):
+            wait(connect(kind, f"https://{host}", timeout=0.5).check(opens("ann")))
+
+
+@pytest.mark.parametrize("beginning", [b"HTTP/1.1 200 OK\r\nX: ", b"HTTP/1.1 200 OK\r\n\r\n", b"HTTP/1.1 500 X\r\nContent-Length: 9999999\r\n\r\n"])
+def test_the_timeout_ends_an_answer_that_trickles(kind, serve, beginning):
+    def trickle(client):
+        client.sendall(beginning)
+        while not select.select([client], [], [], 0.05)[0]:
+            client.sendall(b" ")
+
+    client = connect(kind, serve(trickle)[0], timeout=0.3)
+    for call in [lambda: wait(client.check(opens("ann"))), lambda: take(client.list_objects(vaults_of("ann")))]:
+        with pytest.raises(pemba.PembaError) as raised:
+            call()
+        assert raised.value.code == "deadline_exceeded"
+
+
+def test_the_timeout_ends_the_lookup_of_a_name(kind, monkeypatch):
+    is_done = threading.Event()
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: is_done.wait() and [])
+    with contextlib.closing(asyncio.new_event_loop()) as loop, pytest.raises(pemba.PembaError) as raised:
+        try:
+            result = connect(kind, "http://pemba.invalid", timeout=0.2).write(touch=[BEN])
+            loop.run_until_complete(result)
+        finally:
+            is_done.set()
+    assert (raised.value.code, raised.value.reason) == ("deadline_exceeded", None)
+
+
+def test_a_stream_delivers_what_has_arrived(kind, serve):
+    def hang(client):
+        client.sendall(b'HTTP/1.0 200 OK\r\n\r\n{"result": {"objects": [{"id": "v0", "decision": "DECISION_ALLOWED"}], "cursor": "more"}}\n')
+        client.recv(1)
+
+    assert take(connect(kind, serve(hang)[0]).list_objects(vaults_of("ann")), 1) == ["v0"]
+
+
+def test_each_attempt_asks_for_the_key_after_a_rate_limit(kind, serve):
+    url, requests = serve(rate_limit("0.100s"), response(b'{"name": "x"}'), rate_limit("3600s"))
+    keys = iter(["first", "second", "third"])
+    client, start = connect(kind, url, key=lambda: next(keys)), time.monotonic()
+    assert wait(client.call("TenantService/CreateTenant")) == {"name": "x"}
+    assert time.monotonic() - start >= 0.1
+    with pytest.raises(pemba.PembaError) as raised:
+        wait(client.write(touch=[BEN]))
+    assert (raised.value.reason, raised.value.retry_after) == ("RATE_LIMIT", 3600)
+    assert [r["authorization"] for r in requests] == ["Bearer first", "Bearer second", "Bearer third"]
+
+
+def test_a_stream_whose_key_expires_resumes_with_a_new_one(kind, serve):
+    expired = b'{"error": {"code": "unauthenticated"}}\n'
+    url, requests = serve(response(b'{"result": {"objects": [], "cursor": "more"}}\n' + expired), response(expired))
+    keys = iter(["first", "second", "third"])
+    with pytest.raises(pemba.PembaError):
+        take(connect(kind, url, key=lambda: next(keys)).list_objects(vaults_of("ann")))
+    assert [r["authorization"] for r in requests] == ["Bearer first", "Bearer second"]
+
+
+@pytest.mark.parametrize("key", [lambda: "", lambda: None, lambda: "secret\n", lambda: open("/no/such/file").read()])
+def test_no_request_is_sent_without_its_key(kind, serve, key):
+    url, requests = serve(response(ALLOWED))
+    with pytest.raises(pemba.PembaError) as raised:
+        wait(connect(kind, url, key=key).check(opens("ann")))
+    assert raised.value.code == "unauthenticated" and "secret" not in str(raised.value) and not requests
+
+
+def test_an_asynchronous_key_function(kind, serve):
+    async def key():
+        return "secret"
+
+    url, requests = serve(response(ALLOWED))
+    if kind is pemba.Client:
+        with pytest.raises(TypeError):
+            connect(kind, url, key=key)
+        return
+    assert wait(connect(kind, url, key=key).check(opens("ann"))) and requests[0]["authorization"] == "Bearer secret"
+    with pytest.raises(pemba.PembaError, match="timeout waiting for the key"):
+        wait(connect(kind, url, key=lambda: asyncio.Event().wait(), timeout=0.1).check(opens("ann")))
+
+
+def test_headers_come_from_the_context_of_the_caller(kind, serve):
+    (url, requests), request_id = serve(response(ALLOWED)), contextvars.ContextVar("request_id")
+    client = connect(kind, url, headers=lambda: {"X-Request-Id": request_id.get()})
+    request_id.set("context")
+    wait(client.check(opens("ann")))
+    wait(client.check(opens("ann"), headers={"x-request-ID": "call"}))
+    assert [r["x-request-id"] for r in requests] == ["context", "call"]
+
+
+@pytest.mark.parametrize("failure", [b"", response(b"", 503)])
+def test_the_general_call_repeats_only_reads(kind, serve, failure):
+    url, requests = serve(failure, response(b"{}"), failure, response(b"{}"))
+    client = connect(kind, url)
+    assert wait(client.call("SchemaService/ReadSchema")) == {}
+    with pytest.raises(pemba.PembaError) as raised:
+        wait(client.call("SchemaService/WriteSchema", {"schema": ""}))
+    assert raised.value.reason == "UNKNOWN_OUTCOME" and len(requests) == 3
+
+
+def test_a_general_stream_does_not_begin_again(kind, serve):
+    url, requests = serve(b'HTTP/1.1 200 OK\r\n\r\n{"result": {}}\n{"error": {"code": "unavailable"}}\n')
+    with pytest.raises(pemba.PembaError):
+        take(connect(kind, url).stream("TupleService/Export"), 2)
+    assert len(requests) == 1
+
+
+def test_a_review_that_is_too_large_for_one_document(kind, serve):
+    too_large = response(b'{"code": "resource_exhausted", "details": [{"debug": {"reason": "RESPONSE_TOO_LARGE"}}]}', 429)
+    lines = response(b'{"result": {"token": "t", "rows": [1]}}\n{"result": {"token": "", "rows": [2]}}\n')
+    assert wait(connect(kind, serve(too_large, lines)[0]).review("all")) == {"token": "t", "rows": [1, 2]}
