@@ -37,7 +37,8 @@ func TestPython(t *testing.T) {
 	authority := testcerts.New(t)
 	cert, key := authority.Issue("node", 1)
 	plain := process.StartNode(t, process.Pemba(t, "serve", "--data-dir", filepath.Join(t.TempDir(), "data"), "--load", file))
-	secure := process.StartNode(t, process.Pemba(t, "serve", "--data-dir", filepath.Join(t.TempDir(), "data"), "--load", file, "--tls-cert", cert, "--tls-key", key))
+	secure := process.StartNode(t, process.Pemba(t, "serve", "--data-dir", filepath.Join(t.TempDir(), "data"), "--load", file,
+		"--tls-cert", cert, "--tls-key", key))
 	env := append(os.Environ(), "PEMBA_URL=http://"+plain.AwaitReady(), "PEMBA_TLS_URL=https://"+secure.AwaitReady(), "SSL_CERT_FILE="+authority.File,
 		"PYTEST_DISABLE_PLUGIN_AUTOLOAD=1")
 
