@@ -80,8 +80,8 @@ var plan = []row{
 	{"tuple", 0, nil},
 	{"pembatest", testFloor, []string{everything}}, // runs a whole server inside an application's tests
 	{"client/bulk", 8, []string{"client", "tuple"}},
-	{"iamclient", 9, []string{"client", "proto", "tuple", "iam/credential"}},
-	{"replica", 8, []string{"authz", "check", "client", "commitlog", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
+	{"iamclient", 9, []string{"client", "proto", "tuple", "iam/credential", "replica"}},
+	{"replica", 9, []string{"authz", "check", "client", "commitlog", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
 	{"client/failover", 8, []string{"proto"}},
 	{"client/sigv4", 1, []string{"proto"}}, // The tests of api/iam verify uploads with it.
 	// The client is on floor 8, so that not even the tests of floors 0 to 7 import it.
