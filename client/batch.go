@@ -32,9 +32,11 @@ type batcher struct {
 	queues map[batchKey]*batchQueue // guarded by mu
 }
 
-// A batchKey holds the tenant and the consistency, which all checks of a batch must share.
+// A batchKey holds what all checks of a batch must share.
 type batchKey struct {
-	tenant      string
+	tenant string
+	// key is the result of Config.KeyFunc, or empty if there is no such function.
+	key         string
 	consistency Consistency
 }
 
@@ -180,7 +182,11 @@ func (b *batcher) send(t *batch) {
 		m.Tenant = t.queue.key.tenant
 		m.Consistency = t.queue.key.consistency.message()
 		m.Items = t.request.items[:t.size]
-		reply, err := b.client.read(b.ctx, pb.PermissionService_BatchCheck_FullMethodName, m, new(pb.BatchCheckResponse))
+		ctx := b.ctx
+		if b.client.config.hasCallers() {
+			ctx = context.WithValue(ctx, callerKey{}, caller{key: t.queue.key.key})
+		}
+		reply, err := b.client.read(ctx, pb.PermissionService_BatchCheck_FullMethodName, m, new(pb.BatchCheckResponse))
 		batchRequests.Put(t.request)
 		t.err = err
 		if err == nil {

@@ -78,7 +78,7 @@ func (c *Client) ReadChanges(ctx context.Context, r ReadChangesRequest) iter.Seq
 			part = ChangesPart{}
 			return nil
 		}
-		if err := runStream(ctx, c, r.Tenant, stream, failover.Policy{WaitForRateLimit: true}); err != nil {
+		if err := runStream(ctx, c, r.Tenant, stream, failover.Policy{}); err != nil {
 			yield(ChangesPart{}, err)
 		}
 	}

@@ -22,7 +22,7 @@ type CheckRequest struct {
 	// Contextual holds tuples that this request treats as if they were stored.
 	Contextual []tuple.Tuple
 	// ContextualOnly names a relation, as TYPE#RELATION, whose tuples exist only in Contextual. The request
-	// fails if that relation can take access away, or has a stored tuple for Subject. Package iam sets it.
+	// fails if that relation can take access away, or has a stored tuple for Subject. Package iamclient sets it.
 	ContextualOnly string
 	// Consistency says how recent the data must be. The zero value accepts any revision, unless
 	// Config.ReadYourWrites is set.
@@ -73,23 +73,36 @@ func (c *Client) checkMessage(r *CheckRequest, consistency Consistency) (*pb.Che
 // Check decides whether a subject has a permission on an object. An error is an *Error and means that
 // there is no decision. A denial is not an error.
 func (c *Client) Check(ctx context.Context, r CheckRequest) (Answer, error) {
-	tenant := c.tenant(r.Tenant)
-	consistency := c.consistency(tenant, r.Consistency)
-	answer, err := c.checkAt(ctx, &r, consistency)
-	if err != nil && consistency != r.Consistency && c.dropsWriteToken(tenant, consistency, err) {
-		return c.checkAt(ctx, &r, Latest())
+	var who caller
+	if c.config.hasCallers() {
+		var cancel context.CancelFunc
+		ctx, cancel = c.withTimeout(ctx)
+		defer cancel()
+		var err error
+		if who, err = c.config.callerOf(ctx); err != nil {
+			return Answer{}, err
+		}
+		ctx = context.WithValue(ctx, callerKey{}, who)
 	}
-	return answer, err
+	var answer Answer
+	err := c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (err error) {
+		answer, err = c.checkAt(ctx, &r, who, consistency)
+		return err
+	})
+	if err != nil {
+		return Answer{}, err
+	}
+	return answer, nil
 }
 
 // checkAt sends the check r with the given consistency, merged with concurrent checks if possible.
-func (c *Client) checkAt(ctx context.Context, r *CheckRequest, consistency Consistency) (Answer, error) {
+func (c *Client) checkAt(ctx context.Context, r *CheckRequest, who caller, consistency Consistency) (Answer, error) {
 	contextJSON, err := contextText("context_json", r.Context)
 	if err != nil {
 		return Answer{}, err
 	}
-	if c.merging && c.isConnected() && mergeable(ctx, r, contextJSON) {
-		return c.checkMerged(ctx, r, consistency, contextJSON)
+	if c.merging && len(who.headers) == 0 && c.isConnected() && mergeable(ctx, r, contextJSON) {
+		return c.checkMerged(ctx, r, batchKey{c.tenant(r.Tenant), who.key, consistency}, contextJSON)
 	}
 	return c.checkUnbatched(ctx, r, consistency)
 }
@@ -119,31 +132,6 @@ func (d Decision) requireKnown() error {
 	return nil
 }
 
-// withWriteToken calls read with the effective consistency. With Config.ReadYourWrites, that can be the
-// token of this Client's newest write. If the cluster refuses that token, withWriteToken calls read
-// again with Latest.
-func (c *Client) withWriteToken(tenant string, asked Consistency, read func(Consistency) error) error {
-	tenant = c.tenant(tenant)
-	consistency := c.consistency(tenant, asked)
-	err := read(consistency)
-	if err != nil && consistency != asked && c.dropsWriteToken(tenant, consistency, err) {
-		return read(Latest())
-	}
-	return err
-}
-
-// dropsWriteToken reports whether err says that the cluster no longer accepts the token of consistency,
-// and if so forgets the token. That happens after the cluster was restored, or the tenant was deleted
-// and created again. The caller should then read the latest revision instead.
-func (c *Client) dropsWriteToken(tenant string, consistency Consistency, err error) bool {
-	switch reasonOf(err) {
-	case ReasonForeignToken, ReasonOldIncarnation, ReasonOtherTenant, ReasonTokenAhead:
-		c.tokens.forget(tenant, consistency.token)
-		return true
-	}
-	return false
-}
-
 // A Question is one check of a batch. Its fields have the same meaning as in a [CheckRequest].
 type Question struct {
 	Object     tuple.Object
@@ -152,7 +140,7 @@ type Question struct {
 	Context    map[string]any
 }
 
-// A BatchRequest contains up to 1,000 checks, which are all answered at the same revision and time.
+// A BatchRequest contains any number of checks, which are all answered at the same revision.
 // Tenant, Contextual, ContextualOnly and Consistency apply to all of them, and have the same meaning as in a [CheckRequest].
 type BatchRequest struct {
 	Tenant         string
@@ -163,7 +151,8 @@ type BatchRequest struct {
 }
 
 // A BatchAnswer contains one result for each question, in the same order. Token identifies the revision
-// that was read, and Time is the time against which the expiry of tuples was evaluated.
+// that was read, and Time is the time against which the expiry of tuples was evaluated. If the batch
+// needed several requests, Time is that of the first one. Both are zero for a batch without questions.
 type BatchAnswer struct {
 	Results []BatchResult
 	Token   string
@@ -186,40 +175,65 @@ type BatchResult struct {
 // Allowed reports whether the decision is Allowed. It returns false for Conditional and after an error.
 func (r BatchResult) Allowed() bool { return r.Err == nil && r.Decision == Allowed }
 
+// maxBatchQuestions is the server's limit for the checks in one request. maxBatchBytes keeps a request
+// small enough for a node with little memory.
+const maxBatchQuestions, maxBatchBytes = 1000, 512 << 10
+
 // BatchCheck answers several checks at one revision. If a single check fails, only its BatchResult has
-// an error. BatchCheck itself returns an *Error if the request fails as a whole.
+// an error. BatchCheck itself returns an *Error if the request fails as a whole. A large batch is sent in
+// several requests, which share one timeout.
 func (c *Client) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
+	parts, err := batchParts(r.Questions)
+	if err != nil || len(parts) == 0 {
+		return BatchAnswer{}, err
+	}
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
+	ask := func(items []*pb.BatchCheckItem, consistency Consistency) (BatchAnswer, error) {
+		reply, err := c.read(ctx, pb.PermissionService_BatchCheck_FullMethodName, &pb.BatchCheckRequest{
+			Tenant: c.tenant(r.Tenant), Items: items, Consistency: consistency.message(),
+			ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly,
+		}, new(pb.BatchCheckResponse))
+		if err != nil {
+			return BatchAnswer{}, err
+		}
+		return batchFrom(reply.(*pb.BatchCheckResponse), len(items))
+	}
 	var answer BatchAnswer
-	err := c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
-		message, err := c.batchMessage(&r, consistency)
-		if err != nil {
-			return err
-		}
-		reply, err := c.read(ctx, pb.PermissionService_BatchCheck_FullMethodName, message, new(pb.BatchCheckResponse))
-		if err != nil {
-			return err
-		}
-		answer, err = batchFrom(reply.(*pb.BatchCheckResponse), len(r.Questions))
+	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (err error) {
+		answer, err = ask(parts[0], consistency)
 		return err
 	})
-	return answer, err
+	if err != nil {
+		return BatchAnswer{}, err
+	}
+	for _, items := range parts[1:] {
+		more, err := ask(items, Exactly(answer.Token))
+		if err != nil {
+			return BatchAnswer{}, err
+		}
+		answer.Results = append(answer.Results, more.Results...)
+	}
+	return answer, nil
 }
 
-func (c *Client) batchMessage(r *BatchRequest, consistency Consistency) (*pb.BatchCheckRequest, error) {
-	m := &pb.BatchCheckRequest{
-		Tenant: c.tenant(r.Tenant), ContextualTuples: tuplepb.Tuples(r.Contextual), Consistency: consistency.message(),
-		Items: make([]*pb.BatchCheckItem, len(r.Questions)), ContextualOnly: r.ContextualOnly,
-	}
-	for i, q := range r.Questions {
+// batchParts encodes questions, and splits them into the items of one request each.
+func batchParts(questions []Question) (parts [][]*pb.BatchCheckItem, err error) {
+	items := make([]*pb.BatchCheckItem, len(questions))
+	start, size := 0, 0
+	for i, q := range questions {
 		contextJSON, err := contextText("items.context_json", q.Context)
 		if err != nil {
 			return nil, err
 		}
-		m.Items[i] = &pb.BatchCheckItem{
-			Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(q.Subject), ContextJson: contextJSON,
+		items[i] = &pb.BatchCheckItem{Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(q.Subject), ContextJson: contextJSON}
+		size += items[i].SizeVT()
+		if i+1-start == maxBatchQuestions || size >= maxBatchBytes || i+1 == len(items) {
+			parts = append(parts, items[start:i+1])
+			start, size = i+1, 0
 		}
 	}
-	return m, nil
+	return parts, nil
 }
 
 func batchFrom(p *pb.BatchCheckResponse, questions int) (BatchAnswer, error) {

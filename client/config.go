@@ -1,7 +1,9 @@
 package client
 
 import (
+	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -21,6 +23,17 @@ type Config struct {
 
 	// Key is the client's key, as printed by "pemba key create". It may be empty if the server needs none.
 	Key string
+
+	// KeyFunc takes the place of Key for a key that changes, such as a token that expires. It is called
+	// with the context of a call, possibly again for each attempt, and from many goroutines at once. So it
+	// should keep a token until shortly before the token expires, and must return when ctx ends. If it
+	// fails, the call fails with the code Unauthenticated.
+	KeyFunc func(ctx context.Context) (string, error)
+
+	// Headers returns further headers for a call with the context ctx, such as x-request-id or
+	// traceparent. It is called in the same way as KeyFunc. The outgoing gRPC metadata of ctx is sent too,
+	// and takes precedence. A check that has headers or metadata does not share its call with others.
+	Headers func(ctx context.Context) map[string]string
 
 	// TLS configures TLS for all connections. If it is nil, connections use plaintext.
 	TLS *tls.Config
@@ -49,11 +62,13 @@ type Config struct {
 	InOrder bool
 
 	// FailFast ends a call as soon as it has failed once on every server. By default, a call tries
-	// them again until its timeout. A stream that has delivered a message is always resumed.
+	// them again until its timeout, and waits while the caller is over its rate limit. A stream that has
+	// delivered a message is always resumed.
 	FailFast bool
 
 	// ReadYourWrites makes reads without an explicit consistency include all earlier writes
-	// of this Client to the same tenant.
+	// of this Client to the same tenant. If a failover or a restore has lost such a write, one read
+	// fails with ReasonOldIncarnation, ReasonForeignToken or ReasonTokenAhead. Then repeat the recent writes.
 	ReadYourWrites bool
 
 	// Merge says whether concurrent checks share calls, which is several times cheaper than one
@@ -75,12 +90,16 @@ func (c Config) withDefaults() (Config, error) {
 	if len(c.Addrs) == 0 || len(c.Addrs) > failover.MaxServers {
 		return c, fmt.Errorf("config: %d addresses, want 1 to %d", len(c.Addrs), failover.MaxServers)
 	}
+	if c.Key != "" && c.KeyFunc != nil {
+		return c, errors.New("config: both Key and KeyFunc are set; set only one")
+	}
+	hasKey := c.Key != "" || c.KeyFunc != nil
 	for _, addr := range c.Addrs {
 		host, port, err := net.SplitHostPort(addr)
 		if err != nil || port == "" {
 			return c, fmt.Errorf("config: address %q: expected HOST:PORT, for example 127.0.0.1:50051", addr)
 		}
-		if c.Key != "" && c.TLS == nil && !c.Insecure && !isLoopback(host) {
+		if hasKey && c.TLS == nil && !c.Insecure && !isLoopback(host) {
 			return c, fmt.Errorf("config: address %s: refusing to send the key without TLS to a non-loopback address; set TLS, or Insecure to allow it", addr)
 		}
 	}
@@ -95,7 +114,11 @@ func (c Config) dialOptions() []grpc.DialOption {
 	if c.TLS != nil {
 		transport = credentials.NewTLS(c.TLS)
 	}
-	return append([]grpc.DialOption{grpc.WithTransportCredentials(transport)}, c.DialOptions...)
+	options := []grpc.DialOption{grpc.WithTransportCredentials(transport)}
+	if c.hasCallers() {
+		options = append(options, c.callerOptions()...)
+	}
+	return append(options, c.DialOptions...)
 }
 
 // isLoopback reports whether host is "localhost" or a loopback IP address. It does not resolve other

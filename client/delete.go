@@ -99,7 +99,7 @@ type deleter struct {
 func (d *deleter) run(ctx context.Context) error {
 	c, r := d.client, d.request
 	timeout := cmp.Or(r.IdleTimeout, watchIdleTimeout)
-	policy := c.policy(failover.Policy{Timeout: timeout, WaitForRateLimit: true})
+	policy := c.policy(failover.Policy{Timeout: timeout})
 	call := c.pool.NewCall(c.firstServer(), policy)
 	var sentTo *peer.Peer
 	stream := &failover.Stream[pb.DeleteMatchingResponse]{IdleTimeout: timeout, Handle: d.handle}
@@ -133,7 +133,7 @@ func (d *deleter) handle(m *pb.DeleteMatchingResponse) error {
 	}
 	if m.GetToken() != "" {
 		result.Token = m.GetToken()
-		d.client.tokens.record(d.request.Tenant, result.Token)
+		d.client.recordWrite(d.request.Tenant, result.Token)
 	}
 	if d.request.Progress != nil {
 		d.request.Progress(*result)

@@ -18,7 +18,7 @@
 // that may be too large for one write, for imports and for undo, use package bulk.
 //
 // Require protects HTTP handlers, UnaryInterceptor and StreamInterceptor protect gRPC servers.
-// Package iam does the same for callers with IAM tokens. Package pembatest starts a node inside a test.
+// Package iamclient does the same for callers with IAM tokens. Package pembatest starts a node inside a test.
 //
 // Create one Client per program; it is safe for concurrent use. Errors from a server or from
 // the connection to it are of type *Error.

@@ -61,7 +61,10 @@ func (c *Client) Explain(ctx context.Context, r ExplainRequest) (Explanation, er
 		e, err = explanationFrom(reply.(*pb.ExplainResponse))
 		return err
 	})
-	return e, err
+	if err != nil {
+		return Explanation{}, err
+	}
+	return e, nil
 }
 
 func explanationFrom(p *pb.ExplainResponse) (Explanation, error) {

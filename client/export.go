@@ -38,7 +38,7 @@ type ExportPart struct {
 // error ends the export, which is then incomplete. The error is an *Error.
 func (c *Client) Export(ctx context.Context, r ExportRequest) iter.Seq2[ExportPart, error] {
 	return list(ctx, c, listStream[pb.ExportResponse, ExportPart]{
-		tenant: r.Tenant, consistency: r.Consistency, waitForRateLimit: true,
+		tenant: r.Tenant, consistency: r.Consistency,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ExportResponse], error) {
 			return pb.NewTupleServiceClient(conn).Export(ctx, &pb.ExportRequest{
 				Tenant: c.tenant(r.Tenant), Filter: optionalFilterMessage(r.Filter), Consistency: position.consistency.message(), Cursor: position.cursor,

@@ -130,7 +130,7 @@ func (f importFailure) Error() string { return f.err.Error() }
 // run returns when all tuples are durable, or when another attempt would be useless.
 func (im *importer) run(ctx context.Context) error {
 	c := im.client
-	policy := c.policy(failover.Policy{Timeout: c.config.Timeout, SplitTimeout: true, WaitForRateLimit: true})
+	policy := c.policy(failover.Policy{Timeout: c.config.Timeout, SplitTimeout: true})
 	call := c.pool.NewCall(int(c.start.Load()), policy)
 	s, err := call.Run(ctx, func(s *failover.Server) (*failover.Server, error) {
 		durableBefore := im.result.Durable
@@ -243,7 +243,7 @@ func (im *importer) acknowledge(reply *pb.ImportResponse) {
 	im.result.Durable = max(im.result.Durable, reply.GetDurableSequence())
 	if reply.GetToken() != "" {
 		im.result.Token = reply.GetToken()
-		im.client.tokens.record(im.request.Tenant, reply.GetToken())
+		im.client.recordWrite(im.request.Tenant, reply.GetToken())
 	}
 	if im.request.Progress != nil {
 		im.request.Progress(im.result)

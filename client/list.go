@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"time"
@@ -160,8 +161,6 @@ type ReadRequest struct {
 	Cursor string
 	// Page, if not nil, receives the position of the list.
 	Page *Page
-	// WaitForRateLimit makes ReadTuples wait while the caller is over its rate limit. By default, it fails at once.
-	WaitForRateLimit bool
 }
 
 // ReadTuples yields the stored tuples that match a filter. If a server fails, the list resumes on another
@@ -173,7 +172,7 @@ func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.
 		filter.Subject = &pb.SubjectFilter{Type: r.Filter.SubjectType, Id: r.Filter.SubjectID, Relation: r.Filter.SubjectRelation, Ids: r.SubjectIDs}
 	}
 	return list(ctx, c, listStream[pb.ReadResponse, tuple.Tuple]{
-		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page, waitForRateLimit: r.WaitForRateLimit,
+		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
 			return pb.NewTupleServiceClient(conn).Read(ctx, &pb.ReadRequest{
 				Tenant: c.tenant(r.Tenant), Filter: filter, IncludeExpired: r.IncludeExpired,
@@ -229,25 +228,32 @@ type listStream[R, T any] struct {
 	page        *Page
 	open        func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[R], error)
 	read        func(message *R) ([]T, Page)
-
-	waitForRateLimit bool
 }
 
-// list returns an iterator over the results of l. If the cluster refuses the token that
-// Config.ReadYourWrites has supplied, the iterator reads the latest revision instead.
+// list returns an iterator over the results of l.
 func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq2[T, error] {
 	if l.cursor != "" {
 		// The cursor determines the view.
 		l.consistency = Any()
 	}
 	return func(yield func(T, error) bool) {
-		consistency := c.consistency(c.tenant(l.tenant), l.consistency)
-		started, err := l.run(ctx, c, consistency, yield)
-		usedWriteToken := consistency != l.consistency
-		if err != nil && !started && usedWriteToken && c.dropsWriteToken(c.tenant(l.tenant), consistency, err) {
-			_, err = l.run(ctx, c, Latest(), yield)
+		// lateErr is an error after the first message. It is not about a token, and the list must not start again.
+		var lateErr error
+		probe := func(consistency Consistency) error {
+			silent := l
+			silent.page = nil
+			silent.read = func(*R) ([]T, Page) { return make([]T, 1), Page{} }
+			_, err := silent.run(ctx, c, consistency, func(T, error) bool { return false })
+			return err
 		}
-		if err != nil {
+		err := c.withProbe(l.tenant, l.consistency, probe, func(consistency Consistency) error {
+			started, err := l.run(ctx, c, consistency, yield)
+			if started {
+				lateErr, err = err, nil
+			}
+			return err
+		})
+		if err = cmp.Or(err, lateErr); err != nil {
 			var none T
 			yield(none, err)
 		}
@@ -282,6 +288,6 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 		}
 		return nil
 	}
-	err = runStream(ctx, c, l.tenant, stream, failover.Policy{WaitForRateLimit: l.waitForRateLimit})
+	err = runStream(ctx, c, l.tenant, stream, failover.Policy{})
 	return started, err
 }

@@ -58,12 +58,12 @@ func mergeable(ctx context.Context, r *CheckRequest, contextJSON string) bool {
 // checkMerged sends a check in a batch with concurrent checks. If the batch yields no decision for the
 // check, checkMerged sends it again by itself. Batches refuse expensive checks, and the error of a
 // batch could be about another caller's check.
-func (c *Client) checkMerged(ctx context.Context, r *CheckRequest, consistency Consistency, contextJSON string) (Answer, error) {
+func (c *Client) checkMerged(ctx context.Context, r *CheckRequest, key batchKey, contextJSON string) (Answer, error) {
 	started := time.Now()
-	queue, b, i := c.batcher.join(batchKey{c.tenant(r.Tenant), consistency}, r, contextJSON)
+	queue, b, i := c.batcher.join(key, r, contextJSON)
 	if b == nil {
 		defer c.batcher.callEnded(queue)
-		return c.checkUnbatched(ctx, r, consistency)
+		return c.checkUnbatched(ctx, r, key.consistency)
 	}
 	select {
 	case <-b.done:
@@ -79,10 +79,10 @@ func (c *Client) checkMerged(ctx context.Context, r *CheckRequest, consistency C
 		ctx, cancel = context.WithDeadline(ctx, started.Add(c.config.Timeout))
 		defer cancel()
 	}
-	if b.err != nil && ctx.Err() != nil {
+	if b.err != nil && (ctx.Err() != nil || c.pool.Context().Err() != nil) {
 		return Answer{}, errorOf("", b.err)
 	}
-	return c.checkUnbatched(ctx, r, consistency)
+	return c.checkUnbatched(ctx, r, key.consistency)
 }
 
 // checkUnbatched sends a check in a call of its own.

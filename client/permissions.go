@@ -37,10 +37,14 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 		if err != nil {
 			return err
 		}
+		out = nil
 		for _, p := range reply.(*pb.ListPermissionsResponse).GetPermissions() {
 			out = append(out, listedFrom(p.GetName(), p.GetDecision(), p.GetMissingContext(), p.GetError()))
 		}
 		return nil
 	})
-	return out, err
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }

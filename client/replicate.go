@@ -142,7 +142,7 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 			}
 			return nil
 		}
-		if err := runStream(ctx, c, r.Tenant, stream, failover.Policy{Endless: true, WaitForRateLimit: true}); err != nil {
+		if err := runStream(ctx, c, r.Tenant, stream, failover.Policy{Endless: true}); err != nil {
 			yield(ReplicateMessage{}, err)
 		}
 	}

@@ -77,7 +77,7 @@ func (c *Client) WriteSchema(ctx context.Context, r WriteSchemaRequest) (WriteSc
 	if err := c.change(ctx, pb.SchemaService_WriteSchema_FullMethodName, request, reply); err != nil {
 		return WriteSchemaResult{}, err
 	}
-	c.tokens.record(request.GetTenant(), reply.GetToken())
+	c.recordWrite(request.GetTenant(), reply.GetToken())
 	result := WriteSchemaResult{Token: reply.GetToken()}
 	for _, w := range reply.GetWarnings() {
 		warning := SchemaWarning{Name: w.GetName(), Message: w.GetMessage(), Line: int(w.GetLine()), Column: int(w.GetColumn())}

@@ -12,9 +12,10 @@ import (
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
-// policy completes the failover policy of a call with Config.FailFast and Config.InOrder.
+// policy completes the failover policy of a call with what Config says.
 func (c *Client) policy(p failover.Policy) failover.Policy {
 	p.FailFast = c.config.FailFast
+	p.RenewsKey = c.config.KeyFunc != nil
 	// Without health checks, any server may hang, so it must leave time for the others.
 	p.SplitTimeout = p.SplitTimeout || c.config.InOrder
 	return p
@@ -22,9 +23,8 @@ func (c *Client) policy(p failover.Policy) failover.Policy {
 
 // A unaryCall is a request that goes to one server at a time. Unlike a read, it is never hedged.
 type unaryCall struct {
-	method           string
-	request, reply   any
-	waitForRateLimit bool
+	method         string
+	request, reply any
 
 	// mayHaveApplied is set by send if an attempt has failed but may have taken effect.
 	mayHaveApplied bool
@@ -33,7 +33,7 @@ type unaryCall struct {
 // send tries the servers until one of them answers or the time is up. The servers share the
 // remaining time. The error is an *Error.
 func (c *Client) send(ctx context.Context, u *unaryCall, options ...grpc.CallOption) error {
-	policy := c.policy(failover.Policy{WaitForRateLimit: u.waitForRateLimit})
+	policy := c.policy(failover.Policy{})
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		policy.Timeout = c.config.Timeout
 	}
@@ -58,15 +58,15 @@ func (c *Client) send(ctx context.Context, u *unaryCall, options ...grpc.CallOpt
 	return c.callError(ctx, s, err)
 }
 
-// query sends a request that changes nothing. It waits while the caller is over its rate limit.
+// query sends a request that changes nothing.
 func (c *Client) query(ctx context.Context, method string, request, reply any) error {
-	return c.send(ctx, &unaryCall{method: method, request: request, reply: reply, waitForRateLimit: true}, staticMethod...)
+	return c.send(ctx, &unaryCall{method: method, request: request, reply: reply}, staticMethod...)
 }
 
 // change sends a modifying request that has no request ID. Once an attempt may have taken effect, a
 // later attempt's error proves nothing, so change reports every such error as an unknown outcome.
 func (c *Client) change(ctx context.Context, method string, request, reply any) error {
-	call := &unaryCall{method: method, request: request, reply: reply, waitForRateLimit: true}
+	call := &unaryCall{method: method, request: request, reply: reply}
 	err := c.send(ctx, call, staticMethod...)
 	if err != nil && call.mayHaveApplied {
 		return unknownOutcome(err, "change", "read the current state, or repeat the change")
@@ -93,7 +93,7 @@ func (c *Client) RetryingConn() grpc.ClientConnInterface { return retryingConn{a
 type retryingConn struct{ anyServer }
 
 func (r retryingConn) Invoke(ctx context.Context, method string, args, reply any, options ...grpc.CallOption) error {
-	call := &unaryCall{method: method, request: args, reply: reply, waitForRateLimit: true}
+	call := &unaryCall{method: method, request: args, reply: reply}
 	if err := r.client.send(ctx, call, options...); err != nil {
 		e := errorOf("", err)
 		e.MayHaveApplied = call.mayHaveApplied

@@ -53,10 +53,9 @@ type Stream[C, Q, R any] struct {
 	CallOptions []grpc.CallOption
 }
 
-// Run reads messages until the stream is complete. It waits while the caller is over its rate limit.
-// The error is that of Handle, or an *Error.
+// Run reads messages until the stream is complete. The error is that of Handle, or an *Error.
 func (st *Stream[C, Q, R]) Run(ctx context.Context, c *Client) error {
-	call := c.pool.NewCall(c.firstServer(), c.policy(failover.Policy{Timeout: c.config.Timeout, Endless: st.Kind == Endless, WaitForRateLimit: true}))
+	call := c.pool.NewCall(c.firstServer(), c.policy(failover.Policy{Timeout: c.config.Timeout, Endless: st.Kind == Endless}))
 	stream := failover.Stream[R]{Handle: st.Handle, IdleTimeout: cmp.Or(st.IdleTimeout, c.config.Timeout)}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		request := st.NextRequest()

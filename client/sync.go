@@ -53,7 +53,7 @@ func (c *Client) RegisterSync(ctx context.Context, r RegisterSyncRequest) (SyncF
 	if err := c.change(ctx, pb.SyncService_RegisterSync_FullMethodName, request, reply); err != nil {
 		return SyncFence{}, err
 	}
-	c.tokens.record(request.GetTenant(), reply.GetToken())
+	c.recordWrite(request.GetTenant(), reply.GetToken())
 	return SyncFence{Name: r.Name, Registration: reply.GetRegistration()}, nil
 }
 

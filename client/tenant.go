@@ -44,7 +44,7 @@ func (c *Client) createTenant(ctx context.Context, request *pb.CreateTenantReque
 	if err := c.change(ctx, pb.TenantService_CreateTenant_FullMethodName, request, reply); err != nil {
 		return "", err
 	}
-	c.tokens.record(c.tenant(request.GetName()), reply.GetToken())
+	c.recordWrite(c.tenant(request.GetName()), reply.GetToken())
 	return reply.GetToken(), nil
 }
 

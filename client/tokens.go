@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 
 	"github.com/pemba-authz/pemba/proto/consistencytoken"
@@ -58,76 +59,144 @@ func (c Consistency) message() *pb.Consistency {
 	return nil
 }
 
-// Effective returns the tenant and the consistency that the Client would send for a read with
-// these values. It replaces zero values according to Config.Tenant and Config.ReadYourWrites.
+// Effective returns the tenant and the consistency with which a read with these values sees this
+// Client's writes. It replaces zero values according to Config.Tenant and Config.ReadYourWrites.
 // The returned tenant is never empty, so it names the same tenant in a later request.
 func (c *Client) Effective(tenant string, asked Consistency) (string, Consistency) {
 	tenant = c.tenant(tenant)
-	return cmp.Or(tenant, "default"), c.consistency(tenant, asked)
-}
-
-// consistency returns asked, or, if asked is unset and Config.ReadYourWrites applies, AtLeast with the
-// token of the tenant's newest write.
-func (c *Client) consistency(tenant string, asked Consistency) Consistency {
 	if asked.mode == unset && c.config.ReadYourWrites {
-		if token := c.tokens.newest(tenant); token != "" {
-			return AtLeast(token)
+		switch token, isOnly := c.tokens.oldest(tenant); {
+		case isOnly:
+			asked = AtLeast(token)
+		case token != "":
+			// No single token covers the writes to several histories.
+			asked = Latest()
 		}
 	}
-	return asked
+	return cmp.Or(tenant, "default"), asked
 }
 
-// tokens holds the consistency token of the newest write to each tenant.
+// withWriteToken calls read with the consistency asked, or with the token of this Client's newest write
+// if Config.ReadYourWrites applies. It may call read several times, and only the last call counts.
+func (c *Client) withWriteToken(tenant string, asked Consistency, read func(Consistency) error) error {
+	return c.withProbe(tenant, asked, read, read)
+}
+
+// withProbe is like withWriteToken, but calls probe instead of read where only the error matters.
+//
+// A token proves nothing about the writes to an earlier history, which a failover may have lost. So each
+// earlier token is first sent once by itself. If the cluster refuses a token, the one read that removes
+// the token reports the loss.
+func (c *Client) withProbe(tenant string, asked Consistency, probe, read func(Consistency) error) error {
+	if asked.mode != unset || !c.config.ReadYourWrites {
+		return read(asked)
+	}
+	tenant = c.tenant(tenant)
+	for {
+		token, isOnly := c.tokens.oldest(tenant)
+		var err error
+		switch {
+		case token == "":
+			return read(asked)
+		case isOnly:
+			err = read(AtLeast(token))
+		default:
+			err = probe(AtLeast(token))
+		}
+		switch reasonOf(err) {
+		case ReasonOldIncarnation, ReasonForeignToken, ReasonTokenAhead:
+			if c.tokens.remove(tenant, token) {
+				lost := errorOf("", err)
+				lost.Fix = "this client's recent writes may be lost: repeat them, above all those that take access away"
+				return lost
+			}
+		case ReasonOtherTenant:
+			// Somebody has deleted the tenant with its writes, and created it again.
+			c.tokens.remove(tenant, token)
+		default:
+			if err != nil || isOnly {
+				return err
+			}
+			c.tokens.remove(tenant, token)
+		}
+		asked = Latest()
+	}
+}
+
+// tokens holds the consistency tokens of the newest writes to each tenant.
 type tokens struct {
-	mu       sync.RWMutex
-	byTenant map[string]writeToken // guarded by mu
+	mu sync.RWMutex
+	// byTenant has one token for each history that was written to, the oldest history first. A history
+	// ends with a failover, a restore or the tenant, so there is usually one token. Guarded by mu.
+	byTenant map[string][]writeToken
 }
 
 // A writeToken is the consistency token of a write, with its parsed form.
 type writeToken struct {
-	text     string
+	text string
+	// position is zero if text has an unknown format.
 	position consistencytoken.Position
-	// isParsed is true if text could be parsed into position.
-	isParsed bool
 }
 
-func (t *tokens) newest(tenant string) string {
+// oldest returns the token of the tenant's oldest history, or "" if there is none. isOnly is true if
+// there is exactly one token.
+func (t *tokens) oldest(tenant string) (token string, isOnly bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.byTenant[tenant].text
+	known := t.byTenant[tenant]
+	if len(known) == 0 {
+		return "", false
+	}
+	return known[0].text, len(known) == 1
 }
 
-// record stores token as the tenant's newest write, unless a newer token is already known. That can
-// happen because replies may arrive in a different order than the writes took effect.
+// record stores token as the newest write to its history, unless a newer token is already known. That
+// can happen because replies may arrive in a different order than the writes took effect. Of tokens that
+// cannot be compared, the one that arrives later counts as newer.
 func (t *tokens) record(tenant, token string) {
-	position, err := consistencytoken.Parse(token)
-	next := writeToken{text: token, position: position, isParsed: err == nil}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if known, ok := t.byTenant[tenant]; ok && !known.isBefore(next) {
+	if token == "" {
 		return
 	}
-	if t.byTenant == nil {
-		t.byTenant = map[string]writeToken{}
+	p, err := consistencytoken.Parse(token)
+	if err != nil {
+		p = consistencytoken.Position{}
 	}
-	t.byTenant[tenant] = next
-}
-
-// forget removes a token that the cluster no longer accepts.
-func (t *tokens) forget(tenant, token string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.byTenant[tenant].text == token {
-		delete(t.byTenant, tenant)
+	if t.byTenant == nil {
+		t.byTenant = map[string][]writeToken{}
 	}
+	known := t.byTenant[tenant]
+	for i, k := range known {
+		q := k.position
+		switch order := cmp.Or(cmp.Compare(p.Incarnation, q.Incarnation), cmp.Compare(p.Tenant, q.Tenant)); {
+		case p.Cluster != q.Cluster || order > 0:
+			continue
+		case order < 0:
+			t.byTenant[tenant] = slices.Insert(known, i, writeToken{token, p})
+		case p.Revision >= q.Revision:
+			known[i] = writeToken{token, p}
+		}
+		return
+	}
+	t.byTenant[tenant] = append(known, writeToken{token, p})
 }
 
-// isBefore reports whether next is newer than t. A token with an unknown format or of another
-// cluster cannot be compared, so the one that arrived later counts as newer.
-func (t writeToken) isBefore(next writeToken) bool {
-	p, q := t.position, next.position
-	if !t.isParsed || !next.isParsed || p.Cluster != q.Cluster {
-		return true
+// remove removes a token, and reports whether it was there.
+func (t *tokens) remove(tenant, token string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	known := t.byTenant[tenant]
+	i := slices.IndexFunc(known, func(k writeToken) bool { return k.text == token })
+	if i >= 0 {
+		t.byTenant[tenant] = slices.Delete(known, i, i+1)
 	}
-	return cmp.Or(cmp.Compare(p.Incarnation, q.Incarnation), cmp.Compare(p.Tenant, q.Tenant), cmp.Compare(p.Revision, q.Revision)) < 0
+	return i >= 0
+}
+
+// recordWrite remembers the token of a write for Config.ReadYourWrites.
+func (c *Client) recordWrite(tenant, token string) {
+	if c.config.ReadYourWrites {
+		c.tokens.record(tenant, token)
+	}
 }

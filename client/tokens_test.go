@@ -2,7 +2,11 @@ package client
 
 import (
 	"cmp"
+	"context"
 	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -17,7 +21,7 @@ func TestTokens_OfAnUnknownFormTheLastCounts(t *testing.T) {
 	var memory tokens
 	for _, token := range []string{"x", "pt2_abc", "pt1_%%%", "pt1_AAAA", "y"} {
 		memory.record("t", token)
-		if memory.newest("t") != token {
+		if got, isOnly := memory.oldest("t"); got != token || !isOnly {
 			t.Errorf("%s is not the newest", token)
 		}
 	}
@@ -30,7 +34,7 @@ func TestClient_ReadsItsDeletionsBeforeAnError(t *testing.T) {
 	}}
 	c := dial(t, Config{Addrs: []string{f.serve(t)}, ReadYourWrites: true})
 	_, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: filter(t, "doc"), All: true})
-	if at := c.consistency("", Consistency{}); err == nil || at != AtLeast("t") {
+	if _, at := c.Effective("", Consistency{}); err == nil || at != AtLeast("t") {
 		t.Errorf("%v, then it reads at %v", err, at)
 	}
 }
@@ -45,8 +49,8 @@ func TestTokens_TheNewestWriteCountsHoweverWritesFinish(t *testing.T) {
 			memory.record("t", tokenOf(1, revision))
 			newest = max(newest, revision)
 		}
-		if got, want := memory.newest("t"), tokenOf(1, newest); got != want {
-			t.Fatalf("got %s, want %s", got, want)
+		if got, isOnly := memory.oldest("t"); got != tokenOf(1, newest) || !isOnly {
+			t.Fatalf("got %s, want only %s", got, tokenOf(1, newest))
 		}
 	}
 }
@@ -54,4 +58,44 @@ func TestTokens_TheNewestWriteCountsHoweverWritesFinish(t *testing.T) {
 // tokenOf returns the token of a revision in an incarnation of the cluster.
 func tokenOf(incarnation, revision int) string {
 	return consistencytoken.Position{Incarnation: uint64(incarnation), Tenant: 1, Revision: uint64(revision)}.String()
+}
+
+// Many reads are refused at once, because the write to the first incarnation is lost.
+func TestClient_ReportsALostWriteOnce(t *testing.T) {
+	const readers = 8
+	var arrived sync.WaitGroup
+	arrived.Add(readers)
+	f := &fake{check: func(ctx context.Context, r *pb.CheckRequest) (*pb.CheckResponse, error) {
+		switch token := r.GetConsistency().GetAtLeast(); token {
+		case tokenOf(1, 9):
+			arrived.Done()
+			arrived.Wait()
+			return nil, refuse(codes.InvalidArgument, ReasonOldIncarnation, "read again")
+		case tokenOf(2, 5):
+		default:
+			t.Errorf("got a check at the token %q, want one of the writes", token)
+		}
+		return allow(ctx, r)
+	}}
+	c := dial(t, Config{Addrs: []string{f.serve(t)}, ReadYourWrites: true, Merge: MergeNever})
+	// The reply to the older write arrives last.
+	c.recordWrite("", tokenOf(2, 5))
+	c.recordWrite("", tokenOf(1, 9))
+	var reports atomic.Int32
+	var running sync.WaitGroup
+	for range readers {
+		running.Go(func() {
+			_, err := c.Check(t.Context(), ask(t, "doc:a#view@user:ann"))
+			switch {
+			case reasonOf(err) == ReasonOldIncarnation && strings.Contains(err.Error(), "repeat them"):
+				reports.Add(1)
+			case err != nil:
+				t.Error(err)
+			}
+		})
+	}
+	running.Wait()
+	if got := reports.Load(); got != 1 {
+		t.Errorf("got %d reports of the lost write, want 1", got)
+	}
 }

@@ -91,10 +91,6 @@ type WriteRequest struct {
 	// whose kind was copied into it. Set it to restore tuples that were deleted or exported. Such a tuple
 	// has no effect under the newest model, even if it is a ban. Deletions do not need it.
 	AllowOlderModels bool
-
-	// WaitForRateLimit makes Write wait, until its timeout, while the caller is over its rate limit.
-	// By default, Write fails at once.
-	WaitForRateLimit bool
 }
 
 // A WriteResult says what a write did. Use the counts to notice, for example, that a revocation
@@ -113,15 +109,19 @@ type WriteResult struct {
 }
 
 // Write applies the updates of r atomically. When it returns without an error, the change is durable.
+// A write without updates and preconditions changes nothing, and its result has no token.
 //
 // If a server fails or the outcome is unknown, Write repeats the request with the same request ID until
 // ctx ends, or for Config.Timeout if ctx has no deadline. After an *Error with ReasonUnknownOutcome, the
 // change may or may not take effect. After any other error, this call has no effect, but an earlier call
 // with the same RequestID may have had one.
 func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error) {
+	if len(r.Updates) == 0 && len(r.Preconditions) == 0 && r.Sync == (SyncFence{}) {
+		return WriteResult{}, nil
+	}
 	message := c.writeMessage(&r)
 	reply := new(pb.WriteResponse)
-	call := &unaryCall{method: pb.TupleService_Write_FullMethodName, request: message, reply: reply, waitForRateLimit: r.WaitForRateLimit}
+	call := &unaryCall{method: pb.TupleService_Write_FullMethodName, request: message, reply: reply}
 	err := c.send(ctx, call, staticMethod...)
 	// A new ID is safe only if no attempt with the old one can have taken effect, also in another process.
 	if err != nil && c.clock.Adjust(errorOf("", err).Cause) && r.RequestID == "" && !call.mayHaveApplied {
@@ -136,7 +136,7 @@ func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error)
 		}
 		return WriteResult{}, err
 	}
-	c.tokens.record(message.GetTenant(), reply.GetToken())
+	c.recordWrite(message.GetTenant(), reply.GetToken())
 	n := reply.GetCounts()
 	return WriteResult{
 		Token:     reply.GetToken(),

@@ -225,7 +225,7 @@ func TestWrite_KeepsAnIDThatMayHaveBeenUsed(t *testing.T) {
 				return nil, tc.answers[min(len(ids), len(tc.answers))-1]
 			}}
 			c := dial(t, Config{Addrs: []string{f.serve(t), f.serve(t)}})
-			_, err := c.Write(t.Context(), WriteRequest{RequestID: tc.id})
+			_, err := c.Write(t.Context(), WriteRequest{RequestID: tc.id, Updates: []Update{{Touch, parse(t, "doc:a#viewer@user:ann")}}})
 			if e := errorOf("", err); e.Reason != tc.want || len(ids) != len(tc.answers) {
 				t.Fatalf("got %v after %d attempts, want %s after %d", err, len(ids), tc.want, len(tc.answers))
 			}

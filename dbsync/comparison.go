@@ -180,7 +180,6 @@ func compare(ctx context.Context, c *client.Client, consistency client.Consisten
 
 // readStored adds the tuples that a request finds to m.
 func readStored(ctx context.Context, c *client.Client, request client.ReadRequest, m *matcher, progress func()) error {
-	request.WaitForRateLimit = true
 	// A tuple that has lost its row must go even if it looks expired, because the cluster's clocks may be ahead.
 	request.IncludeExpired = true
 	request.Page = new(client.Page)

@@ -33,7 +33,7 @@ func (c *Comparison) keepSingle(ctx context.Context, pemba *client.Client, consi
 	stored := map[tuple.Key]tuple.Subject{}
 	for relation, ids := range objects {
 		for chunk := range slices.Chunk(slices.Sorted(maps.Keys(ids)), maxReadIDs) {
-			request := client.ReadRequest{Filter: relation, IDs: chunk, Consistency: consistency, WaitForRateLimit: true}
+			request := client.ReadRequest{Filter: relation, IDs: chunk, Consistency: consistency}
 			err := outlastRateLimit(ctx, func() error {
 				defer progress()
 				for t, err := range pemba.ReadTuples(ctx, request) {

@@ -71,6 +71,9 @@ var decisions = [...]client.Decision{authz.Denied: client.Denied, authz.Conditio
 // BatchCheck answers several checks at one revision. If the local copy cannot answer all of them, the
 // whole batch goes to [client.Client.BatchCheck], which describes the request and the answer.
 func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client.BatchAnswer, error) {
+	if len(q.Questions) == 0 {
+		return client.BatchAnswer{}, nil
+	}
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	d, consistency, why := r.route(q.Tenant, q.Consistency)
 	for i := 0; why == local && i < len(q.Questions); i++ {
@@ -94,7 +97,7 @@ func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client
 // batch answers all checks of q from the local copy. If any of them fails, ok is false and the caller
 // sends the whole batch to the cluster.
 func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, consistency authz.Consistency) (answer client.BatchAnswer, ok bool) {
-	if len(q.Questions) == 0 || len(q.Questions) > maxQuestions {
+	if len(q.Questions) > maxQuestions {
 		return answer, false
 	}
 	request := authz.BatchRequest{Questions: make([]authz.Question, len(q.Questions)), Consistency: consistency}

@@ -2,9 +2,12 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/client"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -73,5 +76,30 @@ func TestReplica_BoundsTheAgeOfRemoteAnswers(t *testing.T) {
 	// A server that is behind the copy must not answer.
 	if at, _ := recent.remoteConsistency(within(t), "default", client.Any(), nil); at.Token() == "" {
 		t.Errorf("with a recent copy, the cluster is asked at %v", at)
+	}
+}
+
+func TestReplica_ReportsALostWriteOfItsClient(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, "document:a#viewer@user:eve")
+	other := newWorld(t)
+	// Writes go to another cluster, so that this cluster lacks them.
+	divert := func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
+		if method == pb.TupleService_Write_FullMethodName {
+			return other.Conn().Invoke(ctx, method, in, out)
+		}
+		return invoke(ctx, method, in, out, conn, options...)
+	}
+	config := client.Config{Addrs: []string{w.server.Addr()}, ReadYourWrites: true, DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(divert)}}
+	writer := &world{t: t, Client: w.dial(config)}
+	r := writer.open(Config{})
+	harness.Must(writer.Write(within(t), client.WriteRequest{Updates: []client.Update{{Op: client.Delete, Tuple: harness.Tuple(t, "document:a#viewer@user:eve")}}}))
+	question := ask(t, "document:a#view@user:eve", client.Consistency{})
+	var lost *client.Error
+	if answer, err := r.Check(within(t), question); !errors.As(err, &lost) || lost.Reason != client.ReasonForeignToken {
+		t.Errorf("got %v and %v, want the reason FOREIGN_TOKEN", answer.Decision, err)
+	}
+	if _, err := r.Check(within(t), question); err != nil {
+		t.Errorf("got %v for the next check, want an answer", err)
 	}
 }

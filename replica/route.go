@@ -110,8 +110,9 @@ func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked cl
 			return client.AtLeast(token), nil
 		}
 	}
-	if asked == client.AtLeast(asked.Token()) {
-		// Latest satisfies every valid token but would hide an invalid one, so let the server check it.
+	if _, effective := r.client.Effective(tenant, asked); effective != asked || asked == client.AtLeast(asked.Token()) {
+		// Latest satisfies every valid token. But it would hide an invalid one, and that of a lost write
+		// of the client, so let the server check the token.
 		return client.Latest(), ask()
 	}
 	return client.Latest(), nil

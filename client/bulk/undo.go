@@ -240,7 +240,7 @@ func (u *Undo) markMoved(ctx context.Context) error {
 	const maxReadIDs = 1000
 	for relation, ids := range objects {
 		for chunk := range slices.Chunk(ids, maxReadIDs) {
-			request := client.ReadRequest{Tenant: u.config.Tenant, Filter: relation, IDs: chunk, Consistency: client.Latest(), WaitForRateLimit: true}
+			request := client.ReadRequest{Tenant: u.config.Tenant, Filter: relation, IDs: chunk, Consistency: client.Latest()}
 			for t, err := range u.client.ReadTuples(ctx, request) {
 				if err != nil {
 					return err

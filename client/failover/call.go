@@ -23,14 +23,15 @@ type Policy struct {
 	// stream's full IdleTimeout.
 	SplitTimeout bool
 
-	// FailFast tries each server only once, until the call makes progress.
+	// FailFast tries each server only once, and does not wait for the rate limit, until the call makes progress.
 	FailFast bool
 
 	// Endless marks a stream that never completes, such as a watch. Timeout then restarts with each round.
 	Endless bool
 
-	// WaitForRateLimit retries requests that exceed the caller's rate limit, unless FailFast applies.
-	WaitForRateLimit bool
+	// RenewsKey says that each attempt gets a fresh key. So a Stream that has delivered messages is opened
+	// again if the server ends it because its key has expired.
+	RenewsKey bool
 }
 
 // A Call chooses the servers for the attempts of one request or stream. It works in rounds. Each round
@@ -85,8 +86,17 @@ func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) 
 			c.avoidLeaderless()
 			return s, nil
 		}
-		waitsForLimit := c.policy.WaitForRateLimit && !c.policy.FailFast
-		if c.stopped || !IsTemporary(err) && !(waitsForLimit && IsRateLimit(err)) {
+		if c.stopped {
+			return s, err
+		}
+		if IsRateLimit(err) {
+			c.bestErr, c.bestErrServer = err, s
+			if !c.waitForRateLimit(ctx, s, retryDelay(err)) {
+				return s, err
+			}
+			continue
+		}
+		if !IsTemporary(err) {
 			return s, err
 		}
 		c.record(ctx, s, err)
@@ -127,7 +137,32 @@ func (c *Call) wait(ctx context.Context) bool {
 		// The pause would leave too little time for another attempt.
 		return false
 	}
-	timer := time.NewTimer(c.backoff/2 + rand.N(c.backoff/2+1))
+	return c.pause(ctx, c.backoff/2+rand.N(c.backoff/2+1))
+}
+
+// waitForRateLimit waits for the delay that s has asked for, so that the next attempt can go to s again.
+// It returns false at once if the call would have no time left for that attempt.
+func (c *Call) waitForRateLimit(ctx context.Context, s *Server, delay time.Duration) bool {
+	// The random part grows with each refusal, so that many callers do not return together.
+	jitter := c.backoff
+	deadline, hasDeadline := ctx.Deadline()
+	if !c.deadline.IsZero() && !c.policy.Endless && (!hasDeadline || c.deadline.Before(deadline)) {
+		deadline, hasDeadline = c.deadline, true
+	}
+	if hasDeadline {
+		spare := time.Until(deadline) - delay - minBackoff
+		jitter = min(jitter, spare/2)
+	}
+	if c.policy.FailFast || jitter <= 0 {
+		return false
+	}
+	c.first = s.Index
+	return c.pause(ctx, delay+rand.N(jitter))
+}
+
+// pause waits for d, and begins a new round. It returns false if the call has ended in the meantime.
+func (c *Call) pause(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:

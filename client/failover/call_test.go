@@ -49,8 +49,9 @@ func TestCall_ChoosesServersAndTheError(t *testing.T) {
 		{"then a timeout", Policy{FailFast: true}, []error{timeout, refused, refused}, "bca", timeout, "b"},
 		{"a refusal is final", Policy{}, []error{noLeader, invalid}, "bc", invalid, "c"},
 		{"so is a local error", Policy{}, []error{local}, "b", local, "b"},
-		{"and a rate limit", Policy{}, []error{rateLimit}, "b", rateLimit, "b"},
-		{"unless the call waits", Policy{WaitForRateLimit: true}, []error{rateLimit, nil}, "bc", nil, "c"},
+		{"and a rate limit that is not awaited", Policy{FailFast: true}, []error{rateLimit}, "b", rateLimit, "b"},
+		{"or that leaves no time", Policy{Timeout: minBackoff}, []error{rateLimit}, "b", rateLimit, "b"},
+		{"otherwise the same server is asked again", Policy{}, []error{rateLimit, rateLimit, nil}, "bbb", nil, "b"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			call, servers := threeServers().NewCall(1, c.policy), ""

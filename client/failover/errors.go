@@ -2,6 +2,7 @@ package failover
 
 import (
 	"errors"
+	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
@@ -32,7 +33,7 @@ func Reason(err error) apierr.Reason {
 
 // IsTemporary reports whether another attempt may succeed after err, on some server.
 func IsTemporary(err error) bool {
-	if IsReset(err) {
+	if IsReset(err) || errors.Is(err, errKeyExpired) {
 		return true
 	}
 	switch Status(err).Code() {
@@ -74,8 +75,17 @@ func isCutOff(err error) bool {
 
 // IsRateLimit reports whether a server refused a request because the caller is over its rate limit.
 func IsRateLimit(err error) bool {
-	reason := Reason(err)
-	return reason == apierr.RateLimit
+	return Reason(err) == apierr.RateLimit
+}
+
+// retryDelay returns how long the server that sent err asks the caller to wait, or 0 if it gives no advice.
+func retryDelay(err error) time.Duration {
+	for _, d := range Status(err).Details() {
+		if info, ok := d.(*errdetails.RetryInfo); ok {
+			return info.GetRetryDelay().AsDuration()
+		}
+	}
+	return 0
 }
 
 // MayHaveApplied reports whether a request that was sent and failed with err may have taken effect.

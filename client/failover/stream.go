@@ -23,6 +23,10 @@ var (
 	ErrStreamEnded = status.Error(codes.Unavailable, "the stream has ended")
 
 	errNoResponse = status.Error(codes.DeadlineExceeded, "timeout waiting for the server")
+
+	// errKeyExpired replaces the refusal of a key that the next attempt renews. It is temporary, and
+	// says nothing about the server.
+	errKeyExpired = status.Error(codes.Aborted, "the key of the stream has expired")
 )
 
 // A Stream is a server stream that resumes after errors, on another server if necessary.
@@ -50,6 +54,9 @@ func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
 	return c.Run(ctx, func(s *Server) (*Server, error) {
 		received, err := st.attempt(ctx, c, s)
 		c.pool.RecordRead(ctx, s, received)
+		if received && c.policy.RenewsKey && Status(err).Code() == codes.Unauthenticated {
+			err = errKeyExpired
+		}
 		if err != nil && st.OnError != nil {
 			st.OnError(s, err, received)
 		}

@@ -4,16 +4,20 @@ package clienttest
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
+
+	"google.golang.org/grpc/metadata"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/test/harness"
@@ -33,6 +37,7 @@ func runGoDriver(ctx context.Context, in io.ReadCloser, out io.WriteCloser) {
 	commands := map[string]func([]string) (string, error){
 		"connect": d.connect, "check": d.check, "checks": d.checks, "batch": d.batch, "explain": d.explain, "write": d.write, "purge": d.purge,
 		"objects": d.objects, "subjects": d.subjects, "read": d.read, "search": d.search, "watch": d.watch,
+		"tagged": d.tagged, "traced": d.traced, "empty": d.empty, "many": d.many,
 	}
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		words := strings.Fields(lines.Text())
@@ -58,11 +63,23 @@ func userOf(id string) tuple.Subject    { return tuple.Subject{Type: "user", ID:
 func documentOf(id string) tuple.Object { return tuple.Object{Type: "document", ID: id} }
 func number(text string) int            { return harness.Must(strconv.Atoi(text)) }
 
-// connect TENANT SECONDS KEY ADDR... replaces the client. The key "-" means none.
+// connect TENANT SECONDS KEY ADDR... replaces the client. The key "-" means none, and "@FILE" a function that reads the file.
 func (d *goDriver) connect(args []string) (string, error) {
-	c, err := client.Dial(client.Config{
+	config := client.Config{
 		Tenant: args[0], Timeout: time.Duration(number(args[1])) * time.Second, Key: strings.Trim(args[2], "-"), Addrs: args[3:], ReadYourWrites: true,
-	})
+	}
+	config.Headers = func(ctx context.Context) map[string]string {
+		headers, _ := ctx.Value(headersKey{}).(map[string]string)
+		return headers
+	}
+	if file, isFile := strings.CutPrefix(config.Key, "@"); isFile {
+		config.Key = ""
+		config.KeyFunc = func(context.Context) (string, error) {
+			key, err := os.ReadFile(file)
+			return string(key), err
+		}
+	}
+	c, err := client.Dial(config)
 	if err != nil {
 		return "", err
 	}
@@ -96,6 +113,52 @@ func (d *goDriver) checks(args []string) (string, error) {
 	}
 	running.Wait()
 	return strings.Join(results, ", "), nil
+}
+
+// tagged USER DOCUMENT... runs concurrent checks of view, each with the request ID req-DOCUMENT, and answers with their results.
+func (d *goDriver) tagged(args []string) (string, error) {
+	results := make([]string, len(args)-1)
+	var running sync.WaitGroup
+	for i, document := range args[1:] {
+		running.Go(func() {
+			ctx := metadata.AppendToOutgoingContext(d.ctx, "x-request-id", "req-"+document)
+			isAllowed, err := d.client.Allowed(ctx, documentOf(document), "view", userOf(args[0]))
+			results[i] = orError(strconv.FormatBool(isAllowed), err)
+		})
+	}
+	running.Wait()
+	return strings.Join(results, ", "), nil
+}
+
+// headersKey is the key of a context value with the headers that the client's function returns.
+type headersKey struct{}
+
+// traced TRACEPARENT DOCUMENT USER checks view, while the client's function for headers returns that traceparent.
+func (d *goDriver) traced(args []string) (string, error) {
+	ctx := context.WithValue(d.ctx, headersKey{}, map[string]string{"traceparent": args[0]})
+	isAllowed, err := d.client.Allowed(ctx, documentOf(args[1]), "view", userOf(args[2]))
+	return strconv.FormatBool(isAllowed), err
+}
+
+// empty answers with the results of an empty batch, an empty write, and a write with only a precondition.
+func (d *goDriver) empty([]string) (string, error) {
+	batch, batchErr := d.client.BatchCheck(d.ctx, client.BatchRequest{})
+	write, writeErr := d.client.Write(d.ctx, client.WriteRequest{})
+	_, err := d.client.Write(d.ctx, client.WriteRequest{Preconditions: []client.Precondition{client.TuplesAbsent(tuple.Filter{Type: "document", ID: "none"})}})
+	return fmt.Sprintf("%d %s, +%d -%d %s, %s", len(batch.Results), cmp.Or(batch.Token, "none"),
+		write.Created, write.Deleted, cmp.Or(write.Token, "none"), orError("accepted", err)), cmp.Or(batchErr, writeErr)
+}
+
+// many USER N checks view on the documents d0, d1 and so on in one batch. It answers with the numbers of results and of
+// allowed ones, and the token.
+func (d *goDriver) many(args []string) (string, error) {
+	var request client.BatchRequest
+	for i := range number(args[1]) {
+		request.Questions = append(request.Questions, client.Question{Object: documentOf(fmt.Sprint("d", i)), Permission: "view", Subject: userOf(args[0])})
+	}
+	answer, err := d.client.BatchCheck(d.ctx, request)
+	allowed := slices.DeleteFunc(slices.Clone(answer.Results), func(r client.BatchResult) bool { return !r.Allowed() })
+	return fmt.Sprint(len(answer.Results), " ", len(allowed), " ", answer.Token), err
 }
 
 // batch is like checks, but makes one call.

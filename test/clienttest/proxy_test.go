@@ -3,10 +3,12 @@
 package clienttest
 
 import (
+	"bytes"
 	"net"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/pemba-authz/pemba/test/harness"
 )
@@ -19,17 +21,25 @@ type proxy struct {
 	// mu guards the fields below.
 	mu    sync.Mutex
 	conns []net.Conn
+	// nodes has the target of each of addrs.
+	nodes []string
 	// requests has the bytes that the client has sent since the last call of takeRequests.
 	requests strings.Builder
-	isMuted  bool
+	// responses has the bytes that the nodes have sent.
+	responses bytes.Buffer
+	isMuted   bool
 	// cutAfter is the number of bytes of responses after which the proxy closes a connection. It is 0 if there is no limit.
 	cutAfter int
+	// pace is the pause after each byte of a response. It is 0 if responses pass at full speed.
+	pace time.Duration
+	// onRequest, if it is not nil, sees each piece of a request before the piece is forwarded.
+	onRequest func([]byte)
 }
 
 func startProxy(t *testing.T, nodes []string) *proxy {
-	p := &proxy{}
+	p := &proxy{nodes: nodes}
 	t.Cleanup(p.cut)
-	for _, node := range nodes {
+	for i := range nodes {
 		listener := harness.Listen(t)
 		p.addrs = append(p.addrs, listener.Addr().String())
 		go func() {
@@ -38,14 +48,17 @@ func startProxy(t *testing.T, nodes []string) *proxy {
 				if err != nil {
 					return
 				}
-				go p.forward(conn, node)
+				go p.forward(conn, i)
 			}
 		}()
 	}
 	return p
 }
 
-func (p *proxy) forward(client net.Conn, addr string) {
+func (p *proxy) forward(client net.Conn, i int) {
+	p.mu.Lock()
+	addr := p.nodes[i]
+	p.mu.Unlock()
 	node, err := net.Dial("tcp", addr)
 	if err != nil {
 		client.Close()
@@ -56,9 +69,13 @@ func (p *proxy) forward(client net.Conn, addr string) {
 	p.mu.Unlock()
 	go p.pipe(node, client, func(data []byte) (bool, bool) {
 		p.requests.Write(data)
+		if p.onRequest != nil {
+			p.onRequest(data)
+		}
 		return true, false
 	})
-	p.pipe(client, node, func(data []byte) (bool, bool) {
+	p.pipe(pacedConn{client, p}, node, func(data []byte) (bool, bool) {
+		p.responses.Write(data)
 		isOver := p.cutAfter > 0 && len(data) >= p.cutAfter
 		p.cutAfter = max(p.cutAfter-len(data), 0)
 		return !p.isMuted, isOver
@@ -82,6 +99,41 @@ func (p *proxy) pipe(to, from net.Conn, inspect func([]byte) (passes, cuts bool)
 			_, _ = to.Write(buffer[:n]) // After an error, the other direction ends both.
 		}
 	}
+}
+
+// A pacedConn writes at the pace of its proxy.
+type pacedConn struct {
+	net.Conn
+	proxy *proxy
+}
+
+func (c pacedConn) Write(data []byte) (int, error) {
+	c.proxy.mu.Lock()
+	pace := c.proxy.pace
+	c.proxy.mu.Unlock()
+	if pace == 0 {
+		return c.Conn.Write(data)
+	}
+	for i := range data {
+		if _, err := c.Conn.Write(data[i : i+1]); err != nil {
+			return i, err
+		}
+		<-time.After(pace)
+	}
+	return len(data), nil
+}
+
+// configure calls set with mu locked.
+func (p *proxy) configure(set func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	set()
+}
+
+// redirect closes all connections, and forwards new ones to other nodes.
+func (p *proxy) redirect(nodes []string) {
+	p.configure(func() { p.nodes = nodes })
+	p.cut()
 }
 
 // mute drops all responses until cut is called. Requests still reach the nodes.
@@ -111,6 +163,12 @@ func (p *proxy) cutResponse(n int) (wasCut func() bool) {
 		defer p.mu.Unlock()
 		return p.cutAfter == 0
 	}
+}
+
+func (p *proxy) hasResponded(text string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return bytes.Contains(p.responses.Bytes(), []byte(text))
 }
 
 func (p *proxy) takeRequests() string {

@@ -10,10 +10,12 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/proto/consistencytoken"
@@ -127,6 +129,33 @@ var scenarios = []scenario{
 		harness.Eventually(s.t, "the write fails without a reason", func() bool { return s.ask("write create plan ann") == "error" })
 		s.want("checks ann plan/view plan/view", "error, error")
 	}},
+	{"EmptyRequestsAreNotSent", func(s *session) { s.want("empty", "0 none, +0 -0 none, error MISSING_FIELD") }},
+	{"ALargeBatchIsAnsweredAtOneRevision", func(s *session) {
+		s.store("document:d0#viewer@user:ann", "document:d1000#viewer@user:ann", "document:d2499#viewer@user:ann")
+		// The proxy revokes a grant while the second request is on its way. That request is the first with a token.
+		var seen []byte
+		s.proxy.configure(func() {
+			s.proxy.onRequest = func(data []byte) {
+				if seen = append(seen, data...); tokenPattern.Match(seen) {
+					s.proxy.onRequest = nil
+					s.awaitEverywhere(s.change(client.Delete, "document:d2499#viewer@user:ann"))
+				}
+			}
+		})
+		s.want("many ann 2500", "2500 3 TOKEN")
+		s.want("many ann 2500", "2500 2 TOKEN")
+	}},
+	{"TheTimeoutEndsAnAnswerThatTrickles", func(s *session) {
+		s.store("document:plan#viewer@user:ann")
+		for _, command := range []string{"check plan view ann", "objects ann"} {
+			s.proxy.configure(func() { s.proxy.pace = 0 })
+			s.proxy.cut()
+			s.connect(1)
+			// The answer would be complete after 10 seconds or more, and no pause is as long as the timeout.
+			s.proxy.configure(func() { s.proxy.pace = 100 * time.Millisecond })
+			s.want(command, "error")
+		}
+	}},
 	{"ADeadNodeIsSkipped", func(s *session) {
 		// The client begins at a random node.
 		for i := range 5 {
@@ -136,6 +165,7 @@ var scenarios = []scenario{
 	}},
 	{"AKeyNeedsTLS", func(s *session) {
 		s.want("connect default 1 secret 192.0.2.1:50051", "refused")
+		s.want("connect default 1 @file 192.0.2.1:50051", "refused")
 		s.want("connect default 1 secret localhost:50051 [::1]:50051 127.0.0.2:50051", "ok")
 	}},
 }
@@ -238,25 +268,18 @@ var httpScenarios = []scenario{
 func TestScenarios(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
-	// The scenarios mostly wait, so all clients run at once, however few cores there are.
-	var running sync.WaitGroup
-	for _, name := range clients {
-		running.Go(func() {
-			t.Run(name, func(t *testing.T) {
-				s, list := startSession(t, c, name), scenarios
-				if name != "Go" {
-					list = append(list[:len(list):len(list)], httpScenarios...)
-				}
-				for _, scenario := range list {
-					t.Run(scenario.name, func(t *testing.T) {
-						s.reset(t)
-						scenario.run(s)
-					})
-				}
+	forEachClient(t, func(t *testing.T, name string) {
+		s, list := startSession(t, c, name), scenarios
+		if name != "Go" {
+			list = slices.Concat(list, httpScenarios)
+		}
+		for _, scenario := range list {
+			t.Run(scenario.name, func(t *testing.T) {
+				s.reset(t)
+				scenario.run(s)
 			})
-		})
-	}
-	running.Wait()
+		}
+	})
 	t.Run("TheLeaderIsKilled", func(t *testing.T) { testKilledLeader(t, c) })
 }
 

@@ -4,6 +4,7 @@ package clienttest
 
 import (
 	"bufio"
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
 
 	"github.com/pemba-authz/pemba/client"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -36,11 +38,13 @@ definition document {
 
 var clients = []string{"Go", "TypeScript", "Python", "AsyncPython"}
 
-// A cluster has three nodes, and a Go client that reaches them without a proxy.
+// A cluster has real nodes, and a Go client that reaches them without a proxy.
 type cluster struct {
-	addrs   []string
-	nodes   map[string]*process.Node // by ID
-	admin   *client.Client
+	addrs []string
+	nodes map[string]*process.Node // by ID
+	admin *client.Client
+	// key is the key of admin, or empty if the nodes need none.
+	key     string
 	tenants atomic.Int32
 }
 
@@ -54,9 +58,13 @@ func startCluster(t *testing.T) *cluster {
 	for _, node := range c.nodes {
 		node.AwaitReady()
 	}
-	c.admin = harness.Must(client.Dial(client.Config{Addrs: c.addrs, Timeout: 2 * time.Minute}))
+	c.admin = c.dial(c.addrs...)
 	t.Cleanup(func() { c.admin.Close() })
 	return c
+}
+
+func (c *cluster) dial(addrs ...string) *client.Client {
+	return harness.Must(client.Dial(client.Config{Addrs: addrs, Key: c.key, Timeout: 2 * time.Minute}))
 }
 
 func (c *cluster) killLeader(t *testing.T) {
@@ -141,7 +149,7 @@ func (s *session) createTenant() {
 // awaitEverywhere waits until every node has the revision of a token.
 func (s *session) awaitEverywhere(token string) {
 	for _, addr := range s.cluster.addrs {
-		node := harness.Must(client.Dial(client.Config{Addrs: []string{addr}, Timeout: 2 * time.Minute}))
+		node := s.cluster.dial(addr)
 		_, err := node.ReadSchema(s.t.Context(), client.ReadSchemaRequest{Tenant: s.tenant, Consistency: client.AtLeast(token)})
 		node.Close()
 		harness.NoError(s.t, err)
@@ -150,9 +158,14 @@ func (s *session) awaitEverywhere(token string) {
 
 // connect replaces the driver's client, and waits until the new one has a connection.
 func (s *session) connect(timeoutSeconds int) {
-	s.want(fmt.Sprint("connect ", s.tenant, " ", timeoutSeconds, " - ", strings.Join(s.proxy.addrs, " ")), "ok")
+	s.connectWith(timeoutSeconds, cmp.Or(s.cluster.key, "-"))
 	// An error without a reason is a timeout on a busy machine.
 	harness.Eventually(s.t, "the client gets an answer", func() bool { return s.ask("check none view none") != "error" })
+}
+
+// connectWith replaces the driver's client by one with the given key.
+func (s *session) connectWith(timeoutSeconds int, key string) {
+	s.want(fmt.Sprint("connect ", s.tenant, " ", timeoutSeconds, " ", key, " ", strings.Join(s.proxy.addrs, " ")), "ok")
 }
 
 // change writes tuples past the client under test, and returns the token.

@@ -100,11 +100,12 @@ export class Transport {
       const key = await this.keyFor(call);
       const attempt = rounds.begin();
       const { url } = attempt.node;
+      let hasDelivered = false;
       try {
         for await (const line of attempt.lines(await attempt.post(this.#send, key, body, true))) {
           const { result, error }: { result?: Message; error?: Failure } = JSON.parse(line);
           if (!result) throw failureError(url, error!);
-          hasBegun = true;
+          hasBegun = hasDelivered = true;
           // The consumer may take any time.
           attempt.pause();
           yield result;
@@ -116,6 +117,8 @@ export class Transport {
       } catch (cause) {
         const error = attempt.fail(cause);
         if (hasBegun && !canResume) throw error;
+        // A node ends a stream when its key expires, and the function may have a new one.
+        if (hasDelivered && error.code === "unauthenticated" && typeof this.#key === "function") continue;
         await rounds.retry(error);
       } finally {
         attempt.end();

@@ -56,7 +56,7 @@ func readTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 		return err
 	}
 	var page client.Page
-	request := client.ReadRequest{Consistency: consistency, Limit: int(flags.Limit), Page: &page, WaitForRateLimit: true}
+	request := client.ReadRequest{Consistency: consistency, Limit: int(flags.Limit), Page: &page}
 	for _, filter := range filters {
 		request.Filter = filter
 		if err := printRead(ctx, env.IO, s, request); err != nil {

@@ -142,7 +142,7 @@ func (s *spiceDBSource) export(ctx context.Context, revision *v1.ZedToken) iter.
 			cursor = cmp.Or(reply.GetAfterResultCursor(), cursor)
 			return nil
 		}
-		if _, err := stream.Run(ctx, s.newCall(failover.Policy{WaitForRateLimit: true})); err != nil {
+		if _, err := stream.Run(ctx, s.newCall(failover.Policy{})); err != nil {
 			yield(tuple.Tuple{}, s.explain("export from", err))
 		}
 	}
@@ -168,7 +168,7 @@ func (s *spiceDBSource) watch(ctx context.Context, state *snapshot, visit func([
 		return nil
 	}
 	for {
-		_, err := stream.Run(ctx, s.newCall(failover.Policy{FailFast: true, WaitForRateLimit: true}))
+		_, err := stream.Run(ctx, s.newCall(failover.Policy{FailFast: true}))
 		// SpiceDB cannot watch its schema on MySQL. The final comparison then finds a changed schema.
 		if slices.Contains(kinds, schemaUpdates) && strings.Contains(failover.Status(err).Message(), "schema watch unsupported") {
 			kinds = slices.DeleteFunc(kinds, func(kind v1.WatchKind) bool { return kind == schemaUpdates })
