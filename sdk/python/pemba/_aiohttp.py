@@ -1,17 +1,22 @@
 """The input and output of AsyncClient."""
 
 import asyncio
+import collections
 import weakref
 from collections.abc import AsyncGenerator, Awaitable
 from typing import Any
 
 import aiohttp
 
-from ._io import IO, KEEPALIVE, Attempt, Response, closed_error, current_attempt
+from ._io import IO, KEEPALIVE, Attempt, Node, Response, closed_error, current_attempt
 from ._process import current_process
 
 # The deadline of an attempt replaces the timeouts of aiohttp.
 _NO_TIMEOUT = aiohttp.ClientTimeout()
+
+# Limits the requests that wait for the headers of one node, so that a burst of calls does not use up the files of the process. Further
+# calls wait, within their timeouts. The limit of aiohttp would also count open watches.
+_MAX_REQUESTS = 256
 
 
 class AsyncIO(IO):
@@ -33,7 +38,10 @@ class AsyncIO(IO):
         session = aiohttp.ClientSession(connector=connector, connector_owner=False, cookie_jar=pool.no_cookies, timeout=_NO_TIMEOUT)
         previous = current_attempt.set(attempt)
         try:
-            async with asyncio.timeout(attempt.time_left()):
+            async with asyncio.timeout(attempt.time_left()), pool.slots[attempt.node]:
+                connector.require_own_process()
+                if connector.closed:
+                    raise closed_error()
                 response = await session.post(url + attempt.path, headers=headers, data=attempt.body, allow_redirects=False, **options)
         finally:
             session.detach()
@@ -72,13 +80,13 @@ class _Pool:
     def __init__(self) -> None:
         self.connector = _Connector()
         self.no_cookies = aiohttp.DummyCookieJar()
+        self.slots: dict[Node, asyncio.Semaphore] = collections.defaultdict(lambda: asyncio.Semaphore(_MAX_REQUESTS))
         # An event loop has no hook for its end, but it closes an asynchronous generator then, and also when that becomes garbage.
         self.lifetime = self.connector.close_at_end()
 
 
 class _Connector(aiohttp.TCPConnector):
     def __init__(self) -> None:
-        # Watches keep their connections, so their number has no limit.
         super().__init__(limit=0, keepalive_timeout=KEEPALIVE)
         self.process = current_process()
         self._opened: weakref.WeakSet[Any] = weakref.WeakSet()

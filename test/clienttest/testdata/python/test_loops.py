@@ -66,6 +66,16 @@ def test_a_dropped_client_closes_its_connections(new_ports):
     asyncio.run(drop())
 
 
+def test_a_burst_of_calls_shares_connections(new_ports):
+    async def burst():
+        client = connect(pemba.AsyncClient, URL)
+        users = USERS * 200
+        assert await asyncio.gather(*(client.check(opens(user)) for user in users)) == [user == "ann" for user in users]
+        assert len(new_ports()) < 600
+
+    asyncio.run(burst())
+
+
 def test_a_cancelled_call_leaves_no_answer_for_the_next():
     async def cancel():
         client = connect(pemba.AsyncClient, URL)
