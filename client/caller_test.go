@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +19,7 @@ import (
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/virtualnet"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 type userKey struct{}
@@ -117,6 +119,38 @@ func TestKeyFunc_AWatchOutlivesItsKeys(t *testing.T) {
 	}
 	if keys.Load() != 3 || status.Code(last) != codes.Unauthenticated {
 		t.Errorf("got %v after %d keys, want the code Unauthenticated after 3", last, keys.Load())
+	}
+}
+
+func TestKeyFunc_AnImportOutlivesItsKeys(t *testing.T) {
+	var durable atomic.Uint64
+	// Each key expires after one batch.
+	f := &fake{load: func(s grpc.BidiStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
+		for range 2 {
+			r, err := s.Recv()
+			if err != nil {
+				return err
+			}
+			durable.Store(max(durable.Load(), r.GetBatch().GetSequence()))
+			if err := s.Send(&pb.ImportResponse{DurableSequence: durable.Load()}); err != nil {
+				return err
+			}
+		}
+		return status.Error(codes.Unauthenticated, "the key has expired")
+	}}
+	c := dial(t, Config{Addrs: []string{f.serve(t)}, KeyFunc: func(context.Context) (string, error) { return "key", nil }})
+	batch := []tuple.Tuple{parse(t, "doc:a#viewer@user:ann")}
+	result, err := c.Import(t.Context(), ImportRequest{ID: "i", Batches: func(context.Context, uint64) iter.Seq2[[]tuple.Tuple, error] {
+		return func(yield func([]tuple.Tuple, error) bool) {
+			for range 3 {
+				if !yield(batch, nil) {
+					return
+				}
+			}
+		}
+	}})
+	if result.Durable != 3 {
+		t.Errorf("got %d durable tuples and %v, want 3", result.Durable, err)
 	}
 }
 

@@ -95,9 +95,10 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 		}
 		return nil
 	}
-	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
+	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (string, error) {
 		request.Consistency = consistency.message()
-		return runStream(ctx, c, r.Tenant, stream, failover.Policy{})
+		err := runStream(ctx, c, r.Tenant, stream, failover.Policy{})
+		return found.Token, err
 	})
 	switch {
 	case err != nil:

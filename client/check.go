@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"fmt"
+	"strings"
 	"time"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -85,9 +87,9 @@ func (c *Client) Check(ctx context.Context, r CheckRequest) (Answer, error) {
 		ctx = context.WithValue(ctx, callerKey{}, who)
 	}
 	var answer Answer
-	err := c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (err error) {
+	err := c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (_ string, err error) {
 		answer, err = c.checkAt(ctx, &r, who, consistency)
-		return err
+		return answer.Token, err
 	})
 	if err != nil {
 		return Answer{}, err
@@ -189,7 +191,7 @@ func (c *Client) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, e
 	}
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	ask := func(items []*pb.BatchCheckItem, consistency Consistency) (BatchAnswer, error) {
+	ask := func(items []*pb.BatchCheckItem, offset int, consistency Consistency) (BatchAnswer, error) {
 		reply, err := c.read(ctx, pb.PermissionService_BatchCheck_FullMethodName, &pb.BatchCheckRequest{
 			Tenant: c.tenant(r.Tenant), Items: items, Consistency: consistency.message(),
 			ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly,
@@ -197,18 +199,18 @@ func (c *Client) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, e
 		if err != nil {
 			return BatchAnswer{}, err
 		}
-		return batchFrom(reply.(*pb.BatchCheckResponse), len(items))
+		return batchFrom(reply.(*pb.BatchCheckResponse), offset, len(items))
 	}
 	var answer BatchAnswer
-	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (err error) {
-		answer, err = ask(parts[0], consistency)
-		return err
+	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (_ string, err error) {
+		answer, err = ask(parts[0], 0, consistency)
+		return answer.Token, err
 	})
 	if err != nil {
 		return BatchAnswer{}, err
 	}
 	for _, items := range parts[1:] {
-		more, err := ask(items, Exactly(answer.Token))
+		more, err := ask(items, len(answer.Results), Exactly(answer.Token))
 		if err != nil {
 			return BatchAnswer{}, err
 		}
@@ -236,7 +238,8 @@ func batchParts(questions []Question) (parts [][]*pb.BatchCheckItem, err error) 
 	return parts, nil
 }
 
-func batchFrom(p *pb.BatchCheckResponse, questions int) (BatchAnswer, error) {
+// batchFrom translates the response to a part of a batch. offset is the index of its first question.
+func batchFrom(p *pb.BatchCheckResponse, offset, questions int) (BatchAnswer, error) {
 	a := BatchAnswer{Token: p.GetToken(), Time: p.GetDecisionTime().AsTime()}
 	if len(p.GetResults()) != questions {
 		return a, NoDecision.requireKnown()
@@ -250,7 +253,9 @@ func batchFrom(p *pb.BatchCheckResponse, questions int) (BatchAnswer, error) {
 		switch {
 		case r.GetError() != nil:
 			result.Decision = NoDecision
-			result.Err = itemError(r.GetError())
+			e := itemError(r.GetError())
+			e.Field = strings.Replace(e.Field, fmt.Sprintf("items[%d]", i), fmt.Sprintf("items[%d]", offset+i), 1)
+			result.Err = e
 		case result.Decision == NoDecision:
 			result.Err = NoDecision.requireKnown()
 		}

@@ -45,7 +45,7 @@ type Config struct {
 	Tenant string
 
 	// Timeout limits calls whose context has no deadline, and the time that a list waits for
-	// the next message before it asks another server. The default is 5 s.
+	// the next message before it asks the other servers, which get as much time again. The default is 5 s.
 	Timeout time.Duration
 
 	// HedgeAfter is how long a read waits for an answer before it is also sent to a second server.

@@ -47,19 +47,21 @@ type Explanation struct {
 // explained too, with its error in Explanation.Err. Explain itself returns an *Error only if there is
 // nothing to explain, for example because the request is invalid.
 func (c *Client) Explain(ctx context.Context, r ExplainRequest) (Explanation, error) {
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
 	var e Explanation
-	err := c.withWriteToken(r.Check.Tenant, r.Check.Consistency, func(consistency Consistency) error {
+	err := c.withWriteToken(r.Check.Tenant, r.Check.Consistency, func(consistency Consistency) (string, error) {
 		check, err := c.checkMessage(&r.Check, consistency)
 		if err != nil {
-			return err
+			return "", err
 		}
 		request := &pb.ExplainRequest{Check: check, Remedies: r.Remedies, Audit: r.Audit}
 		reply, err := c.read(ctx, pb.PermissionService_Explain_FullMethodName, request, new(pb.ExplainResponse))
 		if err != nil {
-			return err
+			return "", err
 		}
 		e, err = explanationFrom(reply.(*pb.ExplainResponse))
-		return err
+		return e.Token, err
 	})
 	if err != nil {
 		return Explanation{}, err

@@ -84,7 +84,12 @@ type fake struct {
 	watch  func(*pb.WatchRequest, grpc.ServerStreamingServer[pb.WatchResponse]) error
 	batch  func(context.Context, *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error)
 	delete func(grpc.ServerStreamingServer[pb.DeleteMatchingResponse]) error
+	load   func(grpc.BidiStreamingServer[pb.ImportRequest, pb.ImportResponse]) error
 	health healthpb.HealthServer
+}
+
+func (f *fake) Import(s grpc.BidiStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
+	return f.load(s)
 }
 
 func (f *fake) Check(ctx context.Context, r *pb.CheckRequest) (*pb.CheckResponse, error) {

@@ -141,6 +141,7 @@ func (im *importer) run(ctx context.Context) error {
 		switch {
 		case im.result.Durable > durableBefore:
 			call.Progressed(s)
+			err = call.AfterProgress(err)
 		case failover.IsReset(err):
 			im.resets++
 		}

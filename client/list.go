@@ -239,19 +239,23 @@ func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq
 	return func(yield func(T, error) bool) {
 		// lateErr is an error after the first message. It is not about a token, and the list must not start again.
 		var lateErr error
-		probe := func(consistency Consistency) error {
+		probe := func(consistency Consistency) (string, error) {
 			silent := l
-			silent.page = nil
-			silent.read = func(*R) ([]T, Page) { return make([]T, 1), Page{} }
+			silent.page = &Page{}
+			silent.read = func(message *R) ([]T, Page) {
+				// One result ends the list at its first message, even if that is empty.
+				_, page := l.read(message)
+				return make([]T, 1), page
+			}
 			_, err := silent.run(ctx, c, consistency, func(T, error) bool { return false })
-			return err
+			return silent.page.Token, err
 		}
-		err := c.withProbe(l.tenant, l.consistency, probe, func(consistency Consistency) error {
+		err := c.withProbe(l.tenant, l.consistency, probe, func(consistency Consistency) (string, error) {
 			started, err := l.run(ctx, c, consistency, yield)
 			if started {
 				lateErr, err = err, nil
 			}
-			return err
+			return "", err
 		})
 		if err = cmp.Or(err, lateErr); err != nil {
 			var none T

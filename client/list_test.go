@@ -161,3 +161,22 @@ func TestListObjects_GivesUpWhenOneHangsAndTheOthersAreGone(t *testing.T) {
 		}
 	})
 }
+
+// Without another server, the timeout limits the wait for the next result exactly.
+func TestListObjects_GivesUpWhenItsOnlyServerStalls(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
+		var asked []*pb.ListObjectsRequest
+		f := partsOfRevision(func(s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
+			<-s.Context().Done()
+			return s.Context().Err()
+		}, &asked)
+		c := dial(t, Config{Addrs: []string{f.serve(t)}, Timeout: time.Second})
+		var last error
+		for _, err := range c.ListObjects(t.Context(), ListObjectsRequest{Type: "doc", Permission: "view", Subject: ann}) {
+			last = err
+		}
+		if status.Code(last) != codes.DeadlineExceeded || len(asked) != 1 {
+			t.Errorf("got %v after %d requests, want a timeout after 1", last, len(asked))
+		}
+	})
+}

@@ -28,20 +28,23 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := c.withTimeout(ctx)
+	defer cancel()
 	var out []Listed
-	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
+	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (string, error) {
 		reply, err := c.read(ctx, pb.PermissionService_ListPermissions_FullMethodName, &pb.ListPermissionsRequest{
 			Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), Subject: tuplepb.Subject(r.Subject),
 			ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly, Consistency: consistency.message(),
 		}, new(pb.ListPermissionsResponse))
 		if err != nil {
-			return err
+			return "", err
 		}
 		out = nil
-		for _, p := range reply.(*pb.ListPermissionsResponse).GetPermissions() {
+		response := reply.(*pb.ListPermissionsResponse)
+		for _, p := range response.GetPermissions() {
 			out = append(out, listedFrom(p.GetName(), p.GetDecision(), p.GetMissingContext(), p.GetError()))
 		}
-		return nil
+		return response.GetToken(), nil
 	})
 	if err != nil {
 		return nil, err

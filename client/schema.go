@@ -114,9 +114,10 @@ type Schema struct {
 func (c *Client) ReadSchema(ctx context.Context, r ReadSchemaRequest) (Schema, error) {
 	tenant := c.tenant(r.Tenant)
 	reply := new(pb.ReadSchemaResponse)
-	err := c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) error {
+	err := c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (string, error) {
 		request := &pb.ReadSchemaRequest{Tenant: tenant, Consistency: consistency.message(), Version: r.Version}
-		return c.query(ctx, pb.SchemaService_ReadSchema_FullMethodName, request, reply)
+		err := c.query(ctx, pb.SchemaService_ReadSchema_FullMethodName, request, reply)
+		return reply.GetToken(), err
 	})
 	if err != nil {
 		return Schema{}, err

@@ -25,7 +25,8 @@ func TestFailFast_TriesEachServerOnceInOrder(t *testing.T) {
 		}}
 		addrs = append(addrs, f.serve(t))
 	}
-	_, err := dial(t, Config{Addrs: addrs, InOrder: true, FailFast: true}).Write(t.Context(), WriteRequest{Updates: []Update{{Touch, parse(t, "doc:a#viewer@user:ann")}}})
+	write := WriteRequest{Updates: []Update{{Touch, parse(t, "doc:a#viewer@user:ann")}}}
+	_, err := dial(t, Config{Addrs: addrs, InOrder: true, FailFast: true}).Write(t.Context(), write)
 	mu.Lock()
 	defer mu.Unlock()
 	if want := []int{0, 1, 2}; !slices.Equal(tried, want) || !IsTemporary(err) {

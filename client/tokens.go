@@ -65,7 +65,7 @@ func (c Consistency) message() *pb.Consistency {
 func (c *Client) Effective(tenant string, asked Consistency) (string, Consistency) {
 	tenant = c.tenant(tenant)
 	if asked.mode == unset && c.config.ReadYourWrites {
-		switch token, isOnly := c.tokens.oldest(tenant); {
+		switch token, isOnly := c.tokens.at(tenant, 0); {
 		case isOnly:
 			asked = AtLeast(token)
 		case token != "":
@@ -76,32 +76,38 @@ func (c *Client) Effective(tenant string, asked Consistency) (string, Consistenc
 	return cmp.Or(tenant, "default"), asked
 }
 
+// A readFunc makes a read with a consistency, and returns the consistency token of its answer.
+type readFunc func(Consistency) (token string, err error)
+
 // withWriteToken calls read with the consistency asked, or with the token of this Client's newest write
 // if Config.ReadYourWrites applies. It may call read several times, and only the last call counts.
-func (c *Client) withWriteToken(tenant string, asked Consistency, read func(Consistency) error) error {
+func (c *Client) withWriteToken(tenant string, asked Consistency, read readFunc) error {
 	return c.withProbe(tenant, asked, read, read)
 }
 
-// withProbe is like withWriteToken, but calls probe instead of read where only the error matters.
+// withProbe is like withWriteToken, but calls probe instead of read where only the token and the error matter.
 //
 // A token proves nothing about the writes to an earlier history, which a failover may have lost. So each
-// earlier token is first sent once by itself. If the cluster refuses a token, the one read that removes
-// the token reports the loss.
-func (c *Client) withProbe(tenant string, asked Consistency, probe, read func(Consistency) error) error {
+// earlier token is first sent by itself, until a server in a later history has accepted it. If the cluster
+// refuses a token, the one read that removes the token reports the loss.
+func (c *Client) withProbe(tenant string, asked Consistency, probe, read readFunc) error {
 	if asked.mode != unset || !c.config.ReadYourWrites {
-		return read(asked)
+		_, err := read(asked)
+		return err
 	}
 	tenant = c.tenant(tenant)
-	for {
-		token, isOnly := c.tokens.oldest(tenant)
+	for unconfirmed := 0; ; asked = Latest() {
+		token, isNewest := c.tokens.at(tenant, unconfirmed)
+		var answered string
 		var err error
 		switch {
 		case token == "":
-			return read(asked)
-		case isOnly:
-			err = read(AtLeast(token))
+			_, err = read(asked)
+			return err
+		case isNewest:
+			_, err = read(AtLeast(token))
 		default:
-			err = probe(AtLeast(token))
+			answered, err = probe(AtLeast(token))
 		}
 		switch reasonOf(err) {
 		case ReasonOldIncarnation, ReasonForeignToken, ReasonTokenAhead:
@@ -114,12 +120,13 @@ func (c *Client) withProbe(tenant string, asked Consistency, probe, read func(Co
 			// Somebody has deleted the tenant with its writes, and created it again.
 			c.tokens.remove(tenant, token)
 		default:
-			if err != nil || isOnly {
+			if err != nil || isNewest {
 				return err
 			}
-			c.tokens.remove(tenant, token)
+			if !c.tokens.confirm(tenant, token, answered) {
+				unconfirmed++
+			}
 		}
-		asked = Latest()
 	}
 }
 
@@ -138,16 +145,37 @@ type writeToken struct {
 	position consistencytoken.Position
 }
 
-// oldest returns the token of the tenant's oldest history, or "" if there is none. isOnly is true if
-// there is exactly one token.
-func (t *tokens) oldest(tenant string) (token string, isOnly bool) {
+// positionOf parses a token. All tokens of unknown formats have the zero position.
+func positionOf(token string) consistencytoken.Position {
+	p, err := consistencytoken.Parse(token)
+	if err != nil {
+		return consistencytoken.Position{}
+	}
+	return p
+}
+
+// at returns the tenant's token with the index i, or the last one if there are too few. It returns "" if
+// there is none.
+func (t *tokens) at(tenant string, i int) (token string, isNewest bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	known := t.byTenant[tenant]
 	if len(known) == 0 {
 		return "", false
 	}
-	return known[0].text, len(known) == 1
+	i = min(i, len(known)-1)
+	return known[i].text, i == len(known)-1
+}
+
+// confirm removes a token that a server has accepted, if the token of its answer is of another history.
+// A server that has not noticed a failover yet still accepts the tokens of lost writes.
+func (t *tokens) confirm(tenant, token, answered string) bool {
+	p, q := positionOf(token), positionOf(answered)
+	if answered == "" || p.Cluster == q.Cluster && p.Incarnation == q.Incarnation {
+		return false
+	}
+	t.remove(tenant, token)
+	return true
 }
 
 // record stores token as the newest write to its history, unless a newer token is already known. That
@@ -157,10 +185,7 @@ func (t *tokens) record(tenant, token string) {
 	if token == "" {
 		return
 	}
-	p, err := consistencytoken.Parse(token)
-	if err != nil {
-		p = consistencytoken.Position{}
-	}
+	p := positionOf(token)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.byTenant == nil {

@@ -21,7 +21,7 @@ func TestTokens_OfAnUnknownFormTheLastCounts(t *testing.T) {
 	var memory tokens
 	for _, token := range []string{"x", "pt2_abc", "pt1_%%%", "pt1_AAAA", "y"} {
 		memory.record("t", token)
-		if got, isOnly := memory.oldest("t"); got != token || !isOnly {
+		if got, isOnly := memory.at("t", 0); got != token || !isOnly {
 			t.Errorf("%s is not the newest", token)
 		}
 	}
@@ -49,7 +49,7 @@ func TestTokens_TheNewestWriteCountsHoweverWritesFinish(t *testing.T) {
 			memory.record("t", tokenOf(1, revision))
 			newest = max(newest, revision)
 		}
-		if got, isOnly := memory.oldest("t"); got != tokenOf(1, newest) || !isOnly {
+		if got, isOnly := memory.at("t", 0); got != tokenOf(1, newest) || !isOnly {
 			t.Fatalf("got %s, want only %s", got, tokenOf(1, newest))
 		}
 	}

@@ -54,23 +54,37 @@ func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
 	return c.Run(ctx, func(s *Server) (*Server, error) {
 		received, err := st.attempt(ctx, c, s)
 		c.pool.RecordRead(ctx, s, received)
-		if received && c.policy.RenewsKey && Status(err).Code() == codes.Unauthenticated {
-			err = errKeyExpired
+		if received {
+			err = c.AfterProgress(err)
 		}
 		if err != nil && st.OnError != nil {
 			st.OnError(s, err, received)
 		}
-		switch {
-		case received:
+		if received {
 			c.Progressed(s)
 			extended = false
-		case err == errNoResponse && !c.policy.SplitTimeout && !extended && c.Next() != nil: //nolint:errorlint // a wrapped timeout belongs to another call
+		}
+		switch {
+		case err != errNoResponse || c.policy.SplitTimeout: //nolint:errorlint // a wrapped timeout belongs to another call
+		case !extended && c.Next() != nil:
 			// The first hanging server has used up the whole timeout. Give the other servers as much, once.
 			c.restartTimeout()
 			extended = true
+		case received && !c.deadline.IsZero():
+			// The timeout has been running since the last message.
+			c.deadline = c.deadline.Add(-st.IdleTimeout)
 		}
 		return s, err
 	})
+}
+
+// AfterProgress returns the error with which to end an attempt that has done part of the work and then failed
+// with err. The key was good at first, so its refusal is temporary if the next attempt gets a fresh one.
+func (c *Call) AfterProgress(err error) error {
+	if c.policy.RenewsKey && Status(err).Code() == codes.Unauthenticated {
+		return errKeyExpired
+	}
+	return err
 }
 
 // attempt opens the stream on s and handles its messages. It reports whether any message arrived.

@@ -169,6 +169,13 @@ func TestLostWrites(t *testing.T) {
 			if i != 1 {
 				s.want("write create menu ann", "+1 -0 TOKEN")
 			}
+			if i > 1 {
+				// A node that is still in the old history accepts the token of the lost write, which proves nothing.
+				s.proxy.redirect(old.addrs)
+				s.want(read[0], loss)
+				s.proxy.redirect(restored.addrs)
+				s.want("write create list ann", "+1 -0 TOKEN")
+			}
 			if i > 0 {
 				s.want(read[0], loss)
 			}

@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-
 	"github.com/pemba-authz/pemba/client"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/test/freeport"

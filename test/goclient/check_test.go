@@ -2,6 +2,7 @@ package goclient
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -89,6 +90,20 @@ func TestBatchCheck_OneFailureLeavesTheOthers(t *testing.T) {
 	}
 	if reasonOf(a.Results[1].Err) != "UNKNOWN_TYPE" || a.Results[0].Err != nil {
 		t.Errorf("got %v, %v", a.Results[0].Err, a.Results[1].Err)
+	}
+}
+
+func TestBatchCheck_AnErrorNamesItsIndexInTheWholeBatch(t *testing.T) {
+	c := open(t, client.Config{})
+	p := parse(t, "doc:a#view@user:ann")
+	questions := slices.Repeat([]client.Question{{Object: p.Object, Permission: p.Relation, Subject: p.Subject}}, 1002)
+	questions[1001].Permission = "unknown"
+	a, err := c.BatchCheck(t.Context(), client.BatchRequest{Questions: questions})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if e, ok := errors.AsType[*client.Error](a.Results[1001].Err); !ok || e.Field != "items[1001].permission" {
+		t.Errorf("got %v, want an error in items[1001].permission", a.Results[1001].Err)
 	}
 }
 

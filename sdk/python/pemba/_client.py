@@ -116,7 +116,10 @@ class AsyncClient:
             )
             if len(response.get("results", [])) != len(items):
                 raise no_decision()
-            results += map(codec.decode_result, response["results"])
+            for i, result in enumerate(map(codec.decode_result, response["results"])):
+                if result.error and result.error.field:
+                    result.error.field = result.error.field.replace(f"items[{i}]", f"items[{len(results)}]", 1)
+                results.append(result)
             token = token or response["token"]
         return BatchAnswer(results, token)
 
@@ -478,19 +481,22 @@ class AsyncClient:
         if consistency is not None:
             return await run_at(consistency)
         without_token: Consistency = "any"
+        unconfirmed = 0
         while self._tokens and (tokens := self._tokens.of(call.tenant)):
+            token, *newer = tokens[unconfirmed:] or tokens[-1:]
             try:
-                result = await run_at(AtLeast(tokens[0]))
+                result = await run_at(AtLeast(token))
             except PembaError as error:
                 # OTHER_TENANT means that somebody has deleted the tenant on purpose.
                 if error.reason not in LOST_REASONS and error.reason != "OTHER_TENANT":
                     raise
-                if self._tokens.forget(call.tenant, tokens[0]) and error.reason in LOST_REASONS:
+                if self._tokens.forget(call.tenant, token) and error.reason in LOST_REASONS:
                     raise lost_writes(error) from error
             else:
-                if len(tokens) == 1:
+                if not newer:
                     return result
-                self._tokens.forget(call.tenant, tokens[0])
+                if not self._tokens.confirm(call.tenant, token, _token_of(result)):
+                    unconfirmed += 1
                 if isinstance(result, _Begun):
                     await result.rest.aclose()
             without_token = "latest"
@@ -530,6 +536,12 @@ class _Begun:
                 yield self.first
             async for message in self.rest:
                 yield message
+
+
+def _token_of(result: Any) -> object:
+    """Returns the token of a response, of an explanation or of a stream that has begun."""
+    message = (result.first or {}) if isinstance(result, _Begun) else result
+    return message.get("answer", message).get("token")
 
 
 def _scope(call: Call, contextual: Iterable[Tuple]) -> Message:

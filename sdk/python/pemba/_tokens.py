@@ -28,6 +28,19 @@ class WriteTokens:
         with current_process().lock:
             self._by_tenant[tenant] = _insert(self.of(tenant), token)
 
+    def confirm(self, tenant: str, token: str, answered: object) -> bool:
+        """Removes a token that a node has accepted, if the token of its answer is of another history, and reports whether it is.
+
+        A node that has not noticed a failover yet still accepts the tokens of lost writes.
+        """
+        if not answered or not isinstance(answered, str):
+            return False
+        old, new = _parse(token), _parse(answered)
+        if old.cluster == new.cluster and old.incarnations == new.incarnations:
+            return False
+        self.forget(tenant, token)
+        return True
+
     def forget(self, tenant: str, token: str) -> bool:
         """Removes a token, and reports whether it was still there."""
         with current_process().lock:

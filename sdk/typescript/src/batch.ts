@@ -5,22 +5,24 @@ import type * as wire from "./wire.js";
 /** A node's limit on the checks in a batch. */
 export const MAX_BATCH = 1000;
 
-/** Limits the JSON of the checks in one request. A character takes at most three bytes, and a node accepts 16 MiB. */
-const MAX_CHARACTERS = 1 << 20;
+/** Limits the JSON of the checks in one request, so that a node with little memory accepts it. */
+const MAX_BYTES = 500_000;
 
 /** Returns the items in order, in parts that are not empty. */
 export function split(items: readonly object[]): object[][] {
   const parts: object[][] = [];
-  let characters = 0;
+  let bytes = 0;
   for (const item of items) {
-    const size = JSON.stringify(item).length;
+    const text = JSON.stringify(item);
+    // A character that is not ASCII takes at most three bytes.
+    const size = /[^ -~]/.test(text) ? 3 * text.length : text.length;
     const last = parts.at(-1);
-    characters += size;
-    if (last && last.length < MAX_BATCH && characters <= MAX_CHARACTERS) {
+    bytes += size;
+    if (last && last.length < MAX_BATCH && bytes <= MAX_BYTES) {
       last.push(item);
     } else {
       parts.push([item]);
-      characters = size;
+      bytes = size;
     }
   }
   return parts;

@@ -19,6 +19,9 @@ const IDLE_TIMEOUT_MS = 20_000;
 /** The default for a review. A node may work on it for 20 seconds, and an attempt gets half of the time. */
 const REVIEW_TIMEOUT_MS = 60_000;
 
+/** Where the result of a read has its token: in a response, in an explanation, or in an opened stream. */
+const TOKEN_PATHS = ["token", "answer.token", "first.value.token"];
+
 /** @internal What differs between the entry points of the package. */
 export interface Runtime {
   readonly send: Send;
@@ -486,14 +489,16 @@ export class Client {
     { tenant }: Call, consistency: Consistency | undefined, run: (consistency: object) => Promise<T>, discard?: (result: T) => Promise<unknown>,
   ): Promise<T> {
     if (consistency !== undefined) return run(model.encodeConsistency(consistency));
-    for (let withoutToken: Consistency = "any"; ; withoutToken = "latest") {
-      const [token, newer] = this.#tokens?.all(tenant) ?? [];
+    for (let unconfirmed = 0, withoutToken: Consistency = "any"; ; withoutToken = "latest") {
+      const tokens = this.#tokens?.all(tenant) ?? [];
+      const [token, newer] = tokens.slice(Math.min(unconfirmed, tokens.length - 1));
       if (!this.#tokens || !token) return run(model.encodeConsistency(withoutToken));
       try {
         const result = await run({ atLeast: token });
         if (!newer) return result;
         await discard?.(result);
-        this.#tokens.confirm(tenant, token);
+        const [answered] = TOKEN_PATHS.flatMap((path) => lookUp(result, path));
+        if (!this.#tokens.confirm(tenant, token, answered)) unconfirmed++;
       } catch (error) {
         if (!isRefusedToken(error)) throw error;
         if (this.#tokens.remove(tenant, token) && error.reason !== "OTHER_TENANT") throw lostWrites(error);

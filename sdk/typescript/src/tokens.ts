@@ -32,9 +32,16 @@ export class WriteTokens {
     else if (known.revision <= added.revision) positions[i] = added;
   }
 
-  /** Forgets a token that the cluster has accepted, unless it is the last one. */
-  confirm(tenant: string, token: string): void {
-    if (this.all(tenant).at(-1) !== token) this.remove(tenant, token);
+  /**
+   * Forgets a token that a node has accepted, if the token of its answer is of another history, and reports whether it is.
+   * A node that has not noticed a failover yet still accepts the tokens of lost writes.
+   */
+  confirm(tenant: string, token: string, answered: unknown): boolean {
+    if (!answered || typeof answered !== "string") return false;
+    const [p, q] = [parse(token), parse(answered)];
+    if (p.cluster === q.cluster && p.incarnations === q.incarnations) return false;
+    this.remove(tenant, token);
+    return true;
   }
 
   /** Forgets a token, and reports whether it was still known. */

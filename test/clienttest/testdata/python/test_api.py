@@ -58,7 +58,8 @@ def test_mistakes_in_a_general_call(kind, method, request_, options):
 
 def test_a_batch_that_is_larger_than_a_request(kind):
     checks = [pemba.Check(VAULT, "open", pemba.Subject("user", user), {"padding": "x" * 20_000}) for user in ("ann", "eve", "eve") * 300]
-    assert [bool(result) for result in wait(connect(kind, URL).batch_check(checks)).results] == [True, False, False] * 300
+    *results, wrong = wait(connect(kind, URL).batch_check([*checks, pemba.Check(VAULT, "opne", ANN)])).results
+    assert [bool(result) for result in results] == [True, False, False] * 300 and wrong.error.field == "items[900].permission"
 
 
 @pytest.mark.parametrize("read", [lambda client: wait(client.check(opens("ann"))), lambda client: take(client.list_objects(vaults_of("ann")), 1)])
@@ -67,7 +68,7 @@ def test_each_history_is_confirmed_once(kind, read):
     client = connect(kind, URL)
     tokens = getattr(client, "_core", client)._tokens
     own, foreign = (wait(c.decide(opens("ann"))).token for c in (client, connect(kind)))
-    for first, second, left in [(foreign, own, (own,)), (own, foreign, ())]:
+    for first, second, left in [(foreign, own, (own,)), (own, foreign, (own,))]:
         tokens.record("default", first)
         tokens.record("default", second)
         with pytest.raises(pemba.PembaError, match="repeat them") as raised:

@@ -144,10 +144,10 @@ for (const [library, settings] of Object.entries({ http: {}, fetch: { fetch } })
 
   it("splits a batch by its size, and keeps the indexes of errors", async (t) => {
     const { urls, requests } = await front(t);
-    const checks = Array.from({ length: 60 }, () => ({ ...view("plan", "ann"), context: { unused: "x".repeat(30_000) } }));
+    const checks = Array.from({ length: 20 }, () => ({ ...view("plan", "ann"), context: { unused: "漢".repeat(10_000) } }));
     const { results, token } = await connect({ urls }).batchCheck([...checks, { ...checks[0], permission: "veiw" }]);
     assert.deepEqual(requests.map((request) => request.body.consistency), [{ any: {} }, { exactly: token }]);
-    assert.deepEqual(results.map((result) => result.decision ?? result.error.field), [...Array(60).fill("denied"), "items[60].permission"]);
+    assert.deepEqual(results.map((result) => result.decision ?? result.error.field), [...Array(20).fill("denied"), "items[20].permission"]);
   });
 
   it("reports a lost write from exactly one read of any kind", async (t) => {
