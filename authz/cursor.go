@@ -34,8 +34,8 @@ const (
 // results. Its text is authenticated with the cluster's secret. Clients therefore cannot forge a
 // cursor, and the position needs no validation.
 //
-// A list needs a cursor for each result, so it signs one without a position, and appends an offset to that
-// text. The offset needs no signature: whoever changes it only skips or repeats results of their own list.
+// A list needs a cursor for each result, so it signs one whose position holds only its graph.Choices, and appends
+// an offset to that text. The offset needs no signature: whoever changes it only skips or repeats results of their own list.
 // It has a checksum, so that a damaged cursor is refused.
 type cursor struct {
 	query       [16]byte // digest of the request

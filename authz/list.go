@@ -65,7 +65,9 @@ type List struct {
 	noIDs bool
 	// position is the position after the last result that was yielded.
 	position uint64
-	// cursors is set when the first cursor is needed.
+	// choices are those that the walk has made up to position. The cursor carries them.
+	choices graph.Choices
+	// cursors is set when the first cursor with these choices is needed.
 	cursors listCursors
 	// done reports that there are no more results.
 	done bool
@@ -103,7 +105,7 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: tn.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
-		q.Skip = skip
+		q.Skip, q.Choices = skip, l.choices
 		q.NoIDs = l.noIDs
 		q.Progress = &l.progress
 		return l.page.graph.ListObjects(ctx, l.page.view, &q, yield)
@@ -133,7 +135,7 @@ func (tn *Tenant) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: tn.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
-		q.Skip = skip
+		q.Skip, q.Choices = skip, l.choices
 		q.NoIDs = l.noIDs
 		q.Progress = &l.progress
 		return l.page.graph.ListSubjects(ctx, l.page.view, &q, yield)
@@ -166,7 +168,8 @@ func (tn *Tenant) list(ctx context.Context, model ModelSelector, c Consistency, 
 		return nil, err
 	}
 	return &List{
-		Token: origin.Token, Time: p.now, page: p, position: p.offset, origin: origin, entry: entry, task: &task{scheduler: tn.service.scheduler},
+		Token: origin.Token, Time: p.now, page: p, position: p.offset, choices: graph.Choices(p.position),
+		origin: origin, entry: entry, task: &task{scheduler: tn.service.scheduler},
 	}, nil
 }
 
@@ -208,6 +211,9 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 		}
 		remaining--
 		l.position = r.Position
+		if r.Choices != l.choices {
+			l.choices, l.cursors = r.Choices, listCursors{}
+		}
 		if r.Err != nil {
 			r.Err = questionErrorFor(ctx, r.Err)
 		}
@@ -243,7 +249,7 @@ func (l *List) Cursor() string {
 // one at the end of the list, where it leads to an empty page. The yield function of Each may call it.
 func (l *List) CursorAfter() string {
 	if l.cursors.signed == "" {
-		l.cursors = newListCursors(l.page.cursor(nil))
+		l.cursors = newListCursors(l.page.cursor([]byte(l.choices)))
 	}
 	return l.cursors.at(l.position)
 }

@@ -59,6 +59,8 @@ type listKey struct {
 	graph                 *graph.Graph
 	incarnation, revision uint64
 	now                   int64
+	// choices determine the order of the results.
+	choices graph.Choices
 }
 
 // walkPage calls take for each result after l.position, until take returns false.
@@ -73,7 +75,9 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 	}
 
 	// Resume a paused walk of this list, if there is one.
-	key := listKey{log: p.tenant.log.Source, query: p.query, graph: p.graph, incarnation: p.view.Incarnation(), revision: p.view.Revision(), now: p.now}
+	key := listKey{
+		log: p.tenant.log.Source, query: p.query, graph: p.graph, incarnation: p.view.Incarnation(), revision: p.view.Revision(), now: p.now, choices: l.choices,
+	}
 	pageTask := l.task
 	if w := paused.take(key, l.position); w != nil {
 		// The limits on reads and time apply to all pages of a walk together. A new walk skips some of
@@ -117,7 +121,7 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	if !isPaused {
 		return w.err
 	}
-	w.position = l.position
+	w.position, w.key.choices = l.position, l.choices
 	w.charged = w.progress.Reads
 	w.owner = work.Of(ctx).Owner()
 	l.page.tenant.service.pausedWalks.put(w)

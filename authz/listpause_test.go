@@ -9,6 +9,40 @@ import (
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
+// The estimates change between two pages, as they may on another node. The cursor keeps the order of the first page.
+func TestListObjects_CursorCarriesTheChoiceOfOperands(t *testing.T) {
+	w := newWorld(t)
+	w.schema(`definition user {}
+		definition doc {
+			relation wide: user
+			relation narrow: user
+			permission view = wide & narrow
+		}`)
+	w.touch("doc:c#wide@user:ann", "doc:b#wide@user:ann", "doc:a#wide@user:ann", "doc:x#wide@user:ann", "doc:y#wide@user:ann")
+	r := objectsOf("user:ann")
+	r.Consistency = Consistency{Exactly, w.touch("doc:a#narrow@user:ann", "doc:b#narrow@user:ann", "doc:c#narrow@user:ann")}
+	whole, _ := w.objects(r)
+	r.Limit = 1
+	l, err := w.ListObjects(t.Context(), w.name, r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var first []string
+	if err := l.Each(t.Context(), func(x Listed) bool { first = append(first, x.ID); return true }); err != nil {
+		t.Fatal(err)
+	}
+
+	w.touch("doc:1#narrow@user:ann", "doc:2#narrow@user:ann", "doc:3#narrow@user:ann", "doc:4#narrow@user:ann")
+	r.Limit = 0
+	if other, _ := w.objects(r); slices.Equal(other, whole) {
+		t.Fatalf("got the order %v again, so the test shows nothing", other)
+	}
+	r.Cursor, r.Consistency = l.Cursor(), Consistency{}
+	if rest, _ := w.objects(r); !slices.Equal(append(first, rest...), whole) {
+		t.Errorf("got the pages %v and %v, want %v", first, rest, whole)
+	}
+}
+
 func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 	w := newWorld(t)
 	var texts []string

@@ -13,11 +13,14 @@ type budget struct {
 	steps int
 	// reads counts the lookups in the store and the tuples that were read.
 	reads int
+	// searchReads counts the same for the searches from the subjects and for estimates. They are part of the
+	// cost, but have limits of their own.
+	searchReads int
 	// skipped counts the tuple versions that were passed over because the view does not show them.
 	skipped int
 	// nextPause is the number of reads beyond which the walk checks its limit and pauses.
 	nextPause int
-	// err is set when the question fails as a whole: a limit was reached, or ctx has ended.
+	// err is set when the question fails as a whole: a limit was reached, or ctx has ended. It may also be errDecided.
 	err error
 }
 
@@ -31,11 +34,11 @@ const (
 	maxSkippedPerPause = 4096
 )
 
-// hasEnded reports whether the walk must stop, because the question has failed or the reverse
-// search has answered it. The functions of the walk then return the value aborted.
-func (w *walk) hasEnded() bool {
-	return w.err != nil || w.reverse.state == reverseAnswered
-}
+// hasEnded reports whether the walk must stop. The functions of the walk then return the value aborted.
+func (w *walk) hasEnded() bool { return w.err != nil }
+
+// totalReads returns the reads that count as the cost of the question.
+func (b *budget) totalReads() int { return b.reads + b.searchReads }
 
 // chargeRead accounts for one read. It reports whether the walk may continue.
 func (w *walk) chargeRead() bool { return w.chargeReads(1) }
@@ -75,19 +78,10 @@ func (w *walk) checkLimits() bool {
 	case reads > w.limits.Reads:
 		w.err = &LimitError{Limit: LimitReads, Max: w.limits.Reads, Used: reads}
 	default:
-		w.letOthersRun()
+		w.err = w.pause()
 	}
 	w.schedulePause()
 	return !w.hasEnded()
-}
-
-// letOthersRun pauses for other questions, and then gives the reverse search its turn if one is
-// due. Either of them may end the walk.
-func (w *walk) letOthersRun() {
-	w.err = w.pause()
-	if w.err == nil && w.reverse.isDue(w) {
-		w.reverse.takeTurn(w)
-	}
 }
 
 // pause lets other questions run. It returns an error if this question must end.

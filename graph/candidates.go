@@ -44,24 +44,37 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 	if err != nil {
 		return Candidates{}, Cost{}, err
 	}
-	operands := newOperandChooser(ctx, g, v, r, shapes)
+	w := walks.Get().(*walk)
+	defer walks.Put(w)
+	w.begin(ctx, g, &v, &r)
+	defer w.end()
+	// An operand with an arrow over the caller's relations is preferred, because few candidates then describe many objects.
+	arrows := arrowFinder{g: g, through: shapes, hasArrow: map[int32]bool{}}
+	operands := newOperandChooser(w, maxEstimateReads, "")
+	operands.prefer, operands.maxSize = arrows.firstWithArrow, maxNarrowedCandidates
 	var total Cost
 	for {
 		plan := newCandidatePlan(g, r.Program, shapes, operands)
 		plan.addProgram(r.Program)
 		plan.rest.complete(1)
-		if operands.err != nil {
-			return Candidates{}, operands.cost, fmt.Errorf("list candidates: %w", operands.err)
+		if w.err != nil {
+			return Candidates{}, Cost{Reads: w.totalReads()}, fmt.Errorf("list candidates: %w", w.err)
 		}
 		found, cost, err := plan.collect(ctx, v, r, q, through, limit)
 		total.Steps, total.Reads = total.Steps+cost.Steps, total.Reads+cost.Reads
-		// An operand that covers fewer objects may need more candidates: one for each object, instead of one for their folder.
-		if isOverLimit := found.TooMany || errors.As(err, new(*LimitError)); !isOverLimit || !operands.revertToArrows() {
-			total.Steps, total.Reads = total.Steps+operands.cost.Steps, total.Reads+operands.cost.Reads
+		if isOverLimit := found.TooMany || errors.As(err, new(*LimitError)); !isOverLimit || !operands.hasNarrowed {
+			total.Reads += w.totalReads()
 			return found, total, err
 		}
+		// An operand that covers fewer objects may need more candidates: one for each object, instead of one for
+		// their folder. So try again with the preferred operands.
+		operands = &operandChooser{w: w, prefer: arrows.firstWithArrow, estimates: maxEstimates}
 	}
 }
+
+// maxNarrowedCandidates is the size up to which a narrow operand replaces the preferred one. It is the default
+// limit of candidates.
+const maxNarrowedCandidates = 10_000
 
 // collect lists the candidates of a complete plan for the question q, which r has resolved.
 func (p *candidatePlan) collect(
@@ -125,8 +138,6 @@ type candidatePlan struct {
 
 	// added holds the rewrites that add has handled.
 	added map[int32]bool
-	// operands chooses the operand of each intersection.
-	operands *operandChooser
 }
 
 // candidateArrow is an arrow over the tuples of one shape.
@@ -157,11 +168,9 @@ func (g *Graph) throughShapes(program int32, through []string) (map[int32]string
 
 // newCandidatePlan returns an empty plan for listing program. The caller adds to it, and then completes its rest.
 func newCandidatePlan(g *Graph, program int32, through map[int32]string, operands *operandChooser) *candidatePlan {
-	p := &candidatePlan{g: g, through: through, rest: newReverseIndexBuilder(g), added: map[int32]bool{}, operands: operands}
-	p.rest.number(program)
-	// If the permission refers to itself, the reference means the whole permission and not only the
-	// rest, so it must get a number of its own.
-	delete(p.rest.index.numbers, program)
+	p := &candidatePlan{g: g, through: through, rest: newReverseIndexBuilder(g, operands.fromSubjects), added: map[int32]bool{}}
+	// If the permission refers to itself, the reference means the whole permission and not only the rest.
+	p.rest.addGoal(program)
 	return p
 }
 
@@ -191,7 +200,7 @@ func (p *candidatePlan) add(i int32) {
 			p.add(k)
 		}
 	case r.op == opIntersection:
-		p.add(p.operands.choose(i))
+		p.add(p.rest.choose(i))
 	case r.op == opExclusion:
 		p.add(r.from)
 	case g.isArrowThrough(r, p.through):
@@ -213,4 +222,39 @@ func (p *candidatePlan) add(i int32) {
 // isArrowThrough reports whether r is an arrow over one of the relations that the caller stores.
 func (g *Graph) isArrowThrough(r rewrite, through map[int32]string) bool {
 	return (r.op == opArrow || r.op == opAll) && r.from < r.to && through[g.hops[r.from].shape] != ""
+}
+
+// An arrowFinder finds the rewrites that lead to an arrow over the relations that the caller stores.
+type arrowFinder struct {
+	g       *Graph
+	through map[int32]string
+	// hasArrow caches the result of leadsToArrow for each rewrite.
+	hasArrow map[int32]bool
+}
+
+// firstWithArrow returns the position of the first operand that leads to an arrow, or 0 if none does.
+func (f *arrowFinder) firstWithArrow(operands []int32) int {
+	return max(slices.IndexFunc(operands, f.leadsToArrow), 0)
+}
+
+// leadsToArrow reports whether adding rewrite i to a plan would add an arrow. In cycles it may
+// miss one, which makes the candidates more numerous, but not wrong.
+func (f *arrowFinder) leadsToArrow(i int32) bool {
+	found, done := f.hasArrow[i]
+	if done {
+		return found
+	}
+	f.hasArrow[i] = false
+	switch r := f.g.rewrites[i]; r.op {
+	case opCall:
+		found = f.leadsToArrow(f.g.programs[r.from].body)
+	case opUnion, opIntersection:
+		found = slices.ContainsFunc(f.g.operandsOf(i), f.leadsToArrow)
+	case opExclusion:
+		found = f.leadsToArrow(r.from)
+	default:
+		found = f.g.isArrowThrough(r, f.through)
+	}
+	f.hasArrow[i] = found
+	return found
 }

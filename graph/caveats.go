@@ -43,7 +43,7 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 		return value{truth: aborted}
 	}
 	// An evaluation may take long and cannot pause, so pause before it.
-	w.letOthersRun()
+	w.err = w.pause()
 	if !w.hasEnded() {
 		w.err = w.checkCaveatTime()
 	}

@@ -285,6 +285,7 @@ func TestCheck_ReadsAndCancellationEndTheWalk(t *testing.T) {
 		fmt.Fprintf(&tuples, "doc:a#viewer@group:g%d#member\n", i)
 	}
 	w := newWorld(t, conditionalSchema, tuples.String())
+	w.graph.SetSearchMode(SearchNever) // so that the check is expensive
 	q := w.question("doc:a#viewer@user:ann")
 	q.Limits.Reads = 500
 	var limit *LimitError

@@ -86,6 +86,8 @@ func (w *walk) end() {
 	w.g, w.view, w.ctx, w.scheduler = nil, store.View{}, nil, nil
 	w.shortcut.rows.Close()
 	w.memory.release()
+	w.narrowing.end()
+	w.narrowing.memory.release()
 	w.caveats.context, w.contextual, w.solver, w.err = nil, nil, nil, nil
 	if w.locals.n > 0 {
 		w.locals = locals{}
@@ -103,38 +105,19 @@ func (w *walk) end() {
 // maxPooledCaveats is the largest number of caveats that a pooled walk keeps memory for.
 const maxPooledCaveats = 1024
 
-// answer evaluates a program on an object and stores the answer in out. Where it can, it lets a
-// reverse search compete with the walk.
+// answer evaluates a program on an object and stores the answer in out.
 func (w *walk) answer(program int32, object store.ObjectID, out *Answer) error {
 	w.err = w.ctx.Err()
 	if w.err != nil {
 		return w.toAnswer(value{truth: aborted}, program, object, out)
 	}
 	w.view.PrefetchRows(w.subjects[0].ID)
-	if !w.canSearchInReverse(object) {
-		return w.toAnswer(w.decide(program, object), program, object, out)
-	}
-
-	w.reverse.begin(program, object)
-	defer w.reverse.end()
-	// Few questions of the tests are expensive, so this mode runs the whole search first.
-	for w.shortcut.mode == SearchRandomly && w.reverse.state == reverseActive {
-		w.reverse.takeTurn(w)
-	}
+	w.beginRootSearch(program, object)
 	v := w.decide(program, object)
-	if w.reverse.state != reverseAnswered {
-		return w.toAnswer(v, program, object, out)
+	if w.err == errDecided { //nolint:errorlint // a hot path, and nothing wraps this error
+		v, w.err = w.narrowing.root.answer, nil
 	}
-	*out = w.reverse.answer
-	out.Steps += w.steps
-	out.Reads += w.reads
-	return nil
-}
-
-// canSearchInReverse reports whether a reverse search may answer for object. The search knows only
-// stored tuples and objects. It also ends the walk midway, which would leave a memo unfit for reuse.
-func (w *walk) canSearchInReverse(object store.ObjectID) bool {
-	return !w.reusesMemo && w.contextual == nil && w.locals.n == 0 && !isLocal(object)
+	return w.toAnswer(v, program, object, out)
 }
 
 // decide evaluates a program on an object. It uses the faster search if it can, and otherwise the walk.
@@ -157,7 +140,7 @@ func (w *walk) toAnswer(v value, program int32, object store.ObjectID, out *Answ
 		w.depth = 0
 		v = w.solve(program, object)
 	}
-	*out = Answer{Steps: w.steps, Reads: w.reads}
+	*out = Answer{Steps: w.steps, Reads: w.totalReads()}
 	switch v.truth {
 	case allowed:
 		out.Decision = Allowed

@@ -80,7 +80,7 @@ func newCompiler(pacer *pace.Pacer, s *schema.Schema, symbols *store.Symbols) (*
 	g.typeIndex = map[string]int32{}
 	g.caveats = map[string]*schema.CompiledCaveat{}
 	g.depends.Store(&map[dependsKey]dependsOn{})
-	g.reverseIndexes.Store(&map[int32]*reverseIndex{})
+	g.reverseIndexes.Store(&map[goal]*reverseIndex{})
 	c := &compiler{g: g, pacer: pacer, arrows: map[arrowID]span{}, shared: map[sharedRewrite]int32{}}
 	parts := s.Parts()
 	g.allowance = allowanceOf(parts)

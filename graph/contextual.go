@@ -62,6 +62,8 @@ type contextual struct {
 	rows  map[contextualRow][]contextualTuple
 	// order lists the keys in the order in which the question gives the tuples.
 	order []contextualKey
+	// bySubject holds the tuples by their subject and shape. naming fills it.
+	bySubject map[contextualRow][]*contextualTuple
 	// shapes contains the shapes of all the tuples.
 	shapes store.ShapeMask
 	// decoded maps the text of a context to its values. decodedBytes is the total size of those texts.
@@ -122,6 +124,21 @@ func (c *contextual) find(object store.ObjectID, shape store.ShapeID, subject st
 
 func (c *contextual) row(object store.ObjectID, shape store.ShapeID) []contextualTuple {
 	return c.rows[contextualRow{object, shape}]
+}
+
+// naming returns the tuples with the given subject and shape. c may be nil.
+func (c *contextual) naming(subject store.ObjectID, shape store.ShapeID) []*contextualTuple {
+	if c == nil || !c.shapes.Has(shape) {
+		return nil
+	}
+	if c.bySubject == nil {
+		c.bySubject = map[contextualRow][]*contextualTuple{}
+		for _, k := range c.order {
+			row := contextualRow{k.subject, k.shape}
+			c.bySubject[row] = append(c.bySubject[row], c.byKey[k])
+		}
+	}
+	return c.bySubject[contextualRow{subject, shape}]
 }
 
 // hasContextual reports whether q has contextual tuples or overrides.

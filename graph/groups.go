@@ -15,7 +15,7 @@ import (
 // itself and the relations from which it takes members, directly or indirectly.
 
 // maxGroups limits the number of groups in a closure. If the subjects are in more groups, the walk
-// instead visits each group that the object names.
+// instead visits the groups that the object names, narrowed by a search from the subjects.
 const maxGroups = 64
 
 // group is an object together with a group relation, such as group:eng#member.
@@ -265,9 +265,9 @@ func (w *walk) addParents(from int, p int32, sh *shape, subject store.ObjectID) 
 // with a caveat or an expiry.
 func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.ObjectID) bool {
 	it := w.view.Reverse(subject, sh.id)
-	for w.step(&it) {
+	for read := 0; w.step(&it); read++ {
 		f := it.Version()
-		if !w.chargeRead() {
+		if read > maxGroups || !w.chargeRead() {
 			return false
 		}
 		// A group relation allows neither caveats nor expiries, so tuples that have one are ignored.

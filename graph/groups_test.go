@@ -1,6 +1,9 @@
 package graph
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 // A check sees the first tuple of a shape that nests groups as soon as that tuple is written.
 func TestGroups_SeeTheFirstTupleOfAShape(t *testing.T) {
@@ -55,4 +58,20 @@ func TestGroups_OfLaterRevisionsAreNotSeen(t *testing.T) {
 			t.Errorf("%s: got %v, %v at the old view and %v, %v at the new one, want denied and allowed", user, then.Decision, err, now.Decision, errNow)
 		}
 	}
+}
+
+func TestGroups_IgnoreMembershipsThatTheSchemaNoLongerAllows(t *testing.T) {
+	const schema = `use expiration
+		definition user {}
+		definition group {
+			relation member: user%s
+		}
+		definition doc {
+			relation viewer: group#member
+		}`
+	w := newWorld(t, fmt.Sprintf(schema, " with expiration"), `
+		group:g#member@user:ann[expiration:2020-01-01T00:00:00Z]
+		doc:a#viewer@group:g#member`)
+	w.graph = w.compile(fmt.Sprintf(schema, ""))
+	w.expect(`doc:a#viewer@user:ann = denied`)
 }

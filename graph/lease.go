@@ -58,14 +58,25 @@ func (w *walk) bytes() int64 {
 
 // leaseMemory raises the lease of w to cover its tables. After an error, the question must end.
 func (w *walk) leaseMemory() error {
-	m := &w.memory
-	bytes := w.bytes()
+	err := w.memory.raise(&w.budget, w.bytes())
+	if searches := &w.narrowing.memory; err != nil && searches.lease != nil && w.canDropSearches() {
+		// The searches are optional, so they make room. narrow sees the refusal and ends them.
+		searches.release()
+		searches.refusal = err
+		w.memory.leased, w.memory.refusal = 0, nil
+		err = w.memory.raise(&w.budget, w.bytes())
+	}
+	return err
+}
+
+// raise raises the lease to at least bytes, for the question that b belongs to.
+func (m *walkMemory) raise(b *budget, bytes int64) error {
 	// A question whose context has ended is about to free its memory.
-	if m.refusal != nil || bytes <= max(m.leased, maxUnleased) || w.ctx.Err() != nil {
+	if m.refusal != nil || bytes <= max(m.leased, maxUnleased) || b.ctx.Err() != nil {
 		return m.refusal
 	}
 	if m.lease == nil {
-		m.lease = LeaseFrom(w.ctx, w.scheduler)
+		m.lease = LeaseFrom(b.ctx, b.scheduler)
 	}
 	// The margin makes calls of Raise rare.
 	m.leased = bytes + bytes/16
@@ -75,7 +86,7 @@ func (w *walk) leaseMemory() error {
 
 // release ends the lease, if there is one.
 func (m *walkMemory) release() {
-	m.kept = 0
+	m.kept, m.refusal = 0, nil
 	if m.lease != nil {
 		m.lease.Release()
 		*m = walkMemory{}

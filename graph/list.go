@@ -25,6 +25,8 @@ type ObjectsQuestion struct {
 	// Skip continues a list after the result with this Position. The question, the view and the time
 	// must be the same as in the earlier call. Zero starts at the beginning.
 	Skip uint64
+	// Choices must be those of the result after which Skip continues.
+	Choices Choices
 	// NoIDs leaves Listed.ID empty, which makes counting faster.
 	NoIDs bool
 	// Progress, if not nil, is updated before each result.
@@ -49,6 +51,7 @@ type SubjectsQuestion struct {
 	// Prefix restricts the list to IDs that begin with it. It does not apply to the wildcard.
 	Prefix   string
 	Skip     uint64
+	Choices  Choices
 	NoIDs    bool
 	Progress *Progress
 
@@ -68,8 +71,9 @@ type Listed struct {
 	Missing []string
 	// Err is set if this result could not be decided. Decision is then meaningless.
 	Err error
-	// Position is the value of Skip that continues the list after this result.
+	// Position and Choices are the values of Skip and Choices that continue the list after this result.
 	Position uint64
+	Choices  Choices
 
 	// IsException means that in some context "*" may be allowed while this subject is not. It is set
 	// only if SubjectsQuestion.Exceptions is.
@@ -122,13 +126,11 @@ type selection struct {
 	skip     uint64
 	noIDs    bool
 	progress *Progress
-	// onlyObject, if not 0, restricts the list to this object. The reverse search of a check uses it.
-	onlyObject store.ObjectID
+	// choices begins with those of the question, and grows with each choice that the list makes.
+	choices Choices
 	// index holds the edges that a list of objects follows. If it is nil, the list follows all edges
 	// that lead to the requested permission.
 	index *reverseIndex
-	// lastPosition, if not nil, receives the number of candidates when the list ends.
-	lastPosition *uint64
 }
 
 // begin resets l for the question in l.r, which the caller must have set.
@@ -151,10 +153,7 @@ func (l *list) begin(ctx context.Context, g *Graph, v store.View, yield func(Lis
 // references to the question. The answer holds the cost of the list and the time for which it is valid.
 func (l *list) end(deciders ...*decider) (Answer, error) {
 	l.flush()
-	if l.lastPosition != nil {
-		*l.lastPosition = l.position
-	}
-	out := Answer{Steps: l.steps, Reads: l.rows.reads, Since: l.rows.since, Until: l.rows.until}
+	out := Answer{Steps: l.steps, Reads: l.rows.totalReads(), Since: l.rows.since, Until: l.rows.until}
 	err := l.rows.err
 	l.rows.memory.list = nil
 	for _, d := range append(deciders, &decider{walk: l.rows}) {
@@ -181,9 +180,6 @@ func (l *list) canContinue() bool { return !l.stopped && l.rows.err == nil }
 // Only such candidates must be decided. The candidates and their order must not depend on Skip, or
 // pages would not fit together.
 func (l *list) candidate(n store.ObjectID) (id string, isRequested bool) {
-	if l.onlyObject != 0 {
-		return "", n == l.onlyObject
-	}
 	l.flush()
 	l.position++
 	if l.position <= l.skip || l.stopped {
@@ -202,12 +198,12 @@ func (l *list) candidate(n store.ObjectID) (id string, isRequested bool) {
 
 // emit yields the result for the last candidate.
 func (l *list) emit(r Listed) {
-	r.Position = l.position
+	r.Position, r.Choices = l.position, l.choices
 	if l.noIDs {
 		r.ID = ""
 	}
 	if l.progress != nil {
-		l.progress.Reads = l.rows.reads
+		l.progress.Reads = l.rows.totalReads()
 	}
 	l.stopped = !l.yield(r)
 }

@@ -23,10 +23,6 @@ type resultBuffer struct {
 // emitAllowed adds n to the results as allowed. The result may wait in the buffer until the next flush.
 func (l *list) emitAllowed(n store.ObjectID) {
 	switch {
-	case l.onlyObject != 0:
-		if n == l.onlyObject {
-			l.emit(Listed{Decision: Allowed})
-		}
 	case l.prefix != "" || !l.noIDs:
 		l.emitAllowedNamed(n)
 	default:

@@ -30,9 +30,10 @@ func (g *Graph) computeCycles(pacer *pace.Pacer) {
 		}
 	}
 	for p := range g.programs {
+		g.programs[p].isCyclic = negative[f.vertices[p].component]
 		body := g.programs[p].rewrites
 		for i := body.from; i < body.to; i++ {
-			g.cyclic[i] = negative[f.vertices[p].component]
+			g.cyclic[i] = g.programs[p].isCyclic
 		}
 	}
 }

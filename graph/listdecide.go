@@ -18,11 +18,6 @@ const maxReusedEntries = 1 << 14
 // decide checks a program on object n, as if the object were depth steps away from the start of a check.
 // Each decision has the read limit of a single check, and its reads also count towards the list's limit.
 func (l *list) decide(d *decider, program int32, n store.ObjectID, depth int) (a Answer, err error) {
-	if n == l.onlyObject && program == l.r.Program {
-		// This list is the reverse search of a check, and the check itself is already evaluating the
-		// same question. A Conditional result ends the search and leaves the decision to the check.
-		return Answer{Decision: Conditional}, nil
-	}
 	w := l.walkFor(d)
 	for {
 		w.nextDecision(depth)
@@ -53,6 +48,7 @@ func (l *list) walkFor(d *decider) *walk {
 func (l *list) finishDecision(d *decider) {
 	w := d.walk
 	l.steps += w.steps
+	l.rows.searchReads += w.searchReads
 	l.rows.skipped += w.skipped
 	l.rows.caveats.time += w.caveats.time
 	l.rows.chargeReads(w.reads)
@@ -62,6 +58,9 @@ func (l *list) finishDecision(d *decider) {
 	if l.rows.err == nil {
 		// A memo that many cheap decisions share grows without a pause.
 		l.rows.err = w.leaseMemory()
+	}
+	if l.rows.err == nil && w.reusesMemo {
+		l.rows.err = w.narrowing.memory.refusal
 	}
 	if w.err != nil && l.rows.err == nil {
 		// A limit of this one decision does not end the list. An error from the context or the
@@ -76,7 +75,8 @@ func (l *list) finishDecision(d *decider) {
 
 // nextDecision prepares a walk for another decision.
 func (w *walk) nextDecision(depth int) {
-	w.steps, w.reads, w.skipped, w.caveats.time = 0, 0, 0, 0
+	w.steps, w.reads, w.searchReads, w.skipped, w.caveats.time = 0, 0, 0, 0, 0
+	w.narrowing.nextDecision()
 	w.depth = depth
 	w.err = nil
 	w.schedulePause()
@@ -91,7 +91,7 @@ func (w *walk) isReusable() bool {
 		len(w.memo.entries) < maxReusedEntries && len(w.caveats.values) < maxReusedEntries
 }
 
-// reset makes w forget all values and errors, but keeps its question.
+// reset makes w forget all values and errors, but keeps its question and its searches from the subjects.
 func (w *walk) reset() {
 	w.memo.reset()
 	w.groups.closures, w.groups.all = w.groups.closures[:0], w.groups.all[:0]

@@ -2,7 +2,7 @@ package graph
 
 import "maps"
 
-// reverseIndex tells ListObjects how to get from subjects to a goal program, against the direction of
+// reverseIndex tells ListObjects and a subjectSearch how to get from subjects to a goal program, against the direction of
 // the walk. It contains only the programs that lead to the goal, and numbers them in the order in
 // which they were found. The goal has the number 0.
 type reverseIndex struct {
@@ -22,6 +22,10 @@ type reverseIndex struct {
 	usersets map[int32][]reverseEdge
 	// size is the total number of edges.
 	size int
+	// hasChoices is set if the index follows only one operand of some intersection.
+	hasChoices bool
+	// isCyclic is set if one of the programs can depend on its own negation.
+	isCyclic bool
 }
 
 // reverseEdge leads to a program, over the tuples of a shape or on the same object.
@@ -37,51 +41,77 @@ type reverseEdge struct {
 	guarded bool
 }
 
-// reverseIndexOf returns the reverse index for program p, and builds it if it is not cached.
-func (g *Graph) reverseIndexOf(p int32) *reverseIndex {
+// reverseIndexOf returns the reverse index for a goal that follows the first operand of each intersection,
+// which is the cheapest to evaluate. It builds the index if it is not cached.
+func (g *Graph) reverseIndexOf(to goal) *reverseIndex {
 	known := *g.reverseIndexes.Load()
-	if index := known[p]; index != nil {
+	if index := known[to]; index != nil {
 		return index
 	}
-	builder := newReverseIndexBuilder(g)
-	builder.number(p)
-	builder.complete(0)
-	size := builder.index.bytes()
+	built := g.buildReverseIndex(to, func(i int32) int32 { return g.operandsOf(i)[0] })
+	size := built.bytes()
 	for _, index := range known {
 		size += index.bytes()
 	}
 	// Update a copy of the cache, so that readers never wait.
-	next := map[int32]*reverseIndex{p: builder.index}
+	next := map[goal]*reverseIndex{to: built}
 	if size <= g.allowance {
 		maps.Copy(next, known)
 	} else {
-		size = builder.index.bytes()
+		size = built.bytes()
 	}
 	g.reverseIndexes.Store(&next)
 	g.reverseBytes.Store(size)
 	g.noteResize()
-	return builder.index
+	return built
+}
+
+// buildReverseIndex builds a reverse index for a goal. choose returns the operand to follow in an intersection.
+func (g *Graph) buildReverseIndex(to goal, choose func(i int32) int32) *reverseIndex {
+	b := newReverseIndexBuilder(g, choose)
+	if to >= 0 {
+		b.number(int32(to))
+		b.complete(0)
+		return b.index
+	}
+	b.addGoal(-1)
+	for _, p := range g.searches[^to].programs {
+		b.add(source{opCall, b.number(p)}, reverseEdge{shape: -1})
+	}
+	b.complete(1)
+	return b.index
 }
 
 // reverseIndexBuilder builds a reverseIndex.
 type reverseIndexBuilder struct {
 	g     *Graph
 	index *reverseIndex
+	// choose returns the operand to follow in an intersection.
+	choose func(i int32) int32
 	// seen maps each edge to its position among the edges of its source.
 	seen map[reverseEdgeKey]int
 }
 
-func newReverseIndexBuilder(g *Graph) reverseIndexBuilder {
-	return reverseIndexBuilder{g: g, seen: map[reverseEdgeKey]int{}, index: &reverseIndex{
+func newReverseIndexBuilder(g *Graph, choose func(i int32) int32) reverseIndexBuilder {
+	return reverseIndexBuilder{g: g, choose: choose, seen: map[reverseEdgeKey]int{}, index: &reverseIndex{
 		numbers: map[int32]int32{}, subjects: map[int32][]reverseEdge{}, usersets: map[int32][]reverseEdge{},
 	}}
+}
+
+// addGoal reserves the number 0 for a goal that is not a whole program. The caller adds the edges into it.
+// program is the one that a list checks at the goal, or -1. If it occurs in the index, it gets another number.
+func (b *reverseIndexBuilder) addGoal(program int32) {
+	b.number(program)
+	delete(b.index.numbers, program)
 }
 
 // complete adds the edges into every program whose number is at least first. That includes the programs
 // that get their numbers along the way.
 func (b *reverseIndexBuilder) complete(first int) {
 	for i := first; i < len(b.index.programs); i++ {
-		b.addRewrite(b.g.programs[b.index.programs[i]].body, int32(i), false)
+		p := &b.g.programs[b.index.programs[i]]
+		b.index.isCyclic = b.index.isCyclic || p.isCyclic
+		b.addRewrite(p.body, int32(i), false)
 	}
 }
 
@@ -182,12 +212,12 @@ func (b *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
 			b.addRewrite(k, to, guarded)
 		}
 	case opIntersection:
-		children := g.children[r.from:r.to]
 		if !g.cyclic[i] {
-			// The first operand is the cheapest.
-			children = children[:1]
+			b.index.hasChoices = true
+			b.addRewrite(b.choose(i), to, true)
+			return
 		}
-		for _, k := range children {
+		for _, k := range g.operandsOf(i) {
 			b.addRewrite(k, to, true)
 		}
 	case opExclusion:

@@ -1,17 +1,15 @@
 package graph
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/pemba-authz/pemba/store"
 )
 
 // ListObjects calls yield once for each object of q's type for which Check would not answer "denied",
-// until yield returns false. The order depends only on the view and the time. An object that no tuple
+// until yield returns false. The order depends only on the view, the time and the Choices. An object that no tuple
 // leads to is not listed, even if Check would exceed the depth limit there.
 //
 // An error that concerns one object is reported in Listed.Err. ListObjects itself fails if the question
@@ -22,7 +20,7 @@ func (g *Graph) ListObjects(ctx context.Context, v store.View, q *ObjectsQuestio
 	if err != nil {
 		return Cost{}, err
 	}
-	a, err := g.listObjects(ctx, v, r, selection{prefix: q.Prefix, skip: q.Skip, noIDs: q.NoIDs, progress: q.Progress}, yield)
+	a, err := g.listObjects(ctx, v, r, selection{prefix: q.Prefix, skip: q.Skip, choices: q.Choices, noIDs: q.NoIDs, progress: q.Progress}, yield)
 	if err != nil {
 		err = fmt.Errorf("list objects: %w", err)
 	}
@@ -36,12 +34,11 @@ func (g *Graph) listObjects(ctx context.Context, v store.View, r Resolved, s sel
 	l.r = r
 	l.begin(ctx, g, v, yield, s)
 	if l.index == nil {
-		l.index = g.reverseIndexOf(r.Program)
+		l.chooseIndex()
 	}
 	l.halfDepth = min(r.limits.Depth/2, maxNested/2)
 	l.runObjects()
 	a, err := l.end(&l.inner, &l.target)
-	l.contextual = nil
 	l.certain.reset()
 	l.open.reset()
 	l.undecided.reset()
@@ -73,8 +70,6 @@ var objectLists = sync.Pool{New: func() any { return new(objectList) }}
 // object is checked before it is listed. Certain states are processed first.
 type objectList struct {
 	list
-	// contextual indexes the contextual tuples by subject and shape.
-	contextual map[contextualRow][]*contextualTuple
 	// certain and open hold the indexes of the states whose edges have yet to be followed.
 	certain queue[int32]
 	open    queue[int32]
@@ -106,14 +101,19 @@ type origin struct {
 	steps
 }
 
+// chooseIndex sets the index of all edges to the requested permission, over the narrow operand of each intersection.
+func (l *objectList) chooseIndex() {
+	l.index = l.g.reverseIndexOf(goal(l.r.Program))
+	if l.index.hasChoices {
+		c := newOperandChooser(l.rows, maxEstimateReads, l.choices)
+		l.index = l.g.buildReverseIndex(goal(l.r.Program), c.fromSubjects)
+		l.choices = c.choices()
+	}
+}
+
 // runObjects follows the edges from every subject, and then from the cycles through .all().
 func (l *objectList) runObjects() {
-	l.indexContextual()
-	// Sort by name, because numeric IDs differ between replicas and the order of the results must not.
-	subjects := slices.SortedFunc(slices.Values(l.r.Subjects()), func(a, b ResolvedSubject) int {
-		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Program, b.Program),
-			cmp.Compare(l.nameOf(a.ID), l.nameOf(b.ID)))
-	})
+	subjects := l.rows.subjectsByName()
 	for i := range subjects {
 		isFirst := i == 0 || subjects[i-1].Type != subjects[i].Type
 		l.fromSubject(&subjects[i], isFirst)
@@ -121,14 +121,6 @@ func (l *objectList) runObjects() {
 	l.advance()
 	l.fromCycles()
 	l.advance()
-}
-
-// nameOf returns the ID of object n as text, or "" if n is 0.
-func (l *objectList) nameOf(n store.ObjectID) string {
-	if n == 0 {
-		return ""
-	}
-	return l.rows.object(n).ID
 }
 
 // advance processes the queues until they are empty or the list has ended.
@@ -146,18 +138,6 @@ func (l *objectList) advance() {
 		} else {
 			return
 		}
-	}
-}
-
-// indexContextual indexes the contextual tuples by subject.
-func (l *objectList) indexContextual() {
-	if l.rows.contextual == nil {
-		return
-	}
-	l.contextual = map[contextualRow][]*contextualTuple{}
-	for _, k := range l.rows.contextual.order {
-		row := contextualRow{k.subject, k.shape}
-		l.contextual[row] = append(l.contextual[row], l.rows.contextual.byKey[k])
 	}
 }
 
@@ -214,7 +194,7 @@ func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
 	if !l.canContinue() || !rows.chargeRead() {
 		return
 	}
-	if l.contextual != nil && !l.stepContextual(edge, sh, n, from) || isLocal(n) {
+	if !l.stepContextual(edge, sh, n, from) || isLocal(n) {
 		return
 	}
 	it := l.view.Reverse(n, sh.id)
@@ -235,7 +215,7 @@ func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
 
 // stepContextual follows an edge over the contextual tuples that name n. It reports whether the list continues.
 func (l *objectList) stepContextual(edge *reverseEdge, sh *shape, n store.ObjectID, from origin) bool {
-	for _, f := range l.contextual[contextualRow{n, sh.id}] {
+	for _, f := range l.rows.contextual.naming(n, sh.id) {
 		if !l.rows.chargeRead() {
 			return false
 		}

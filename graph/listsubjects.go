@@ -11,8 +11,8 @@ import (
 )
 
 // ListSubjects calls yield once for each subject of the requested type for which Check would not answer
-// "denied", until yield returns false. The order depends only on the view and the time. An error that
-// concerns one subject is reported in Listed.Err.
+// "denied", until yield returns false. The order depends only on the view, the time and the Choices. An error
+// that concerns one subject is reported in Listed.Err.
 //
 // If a wildcard gives access to the subjects that no tuple names, the list contains the ID "*". It then
 // also contains the subjects that are denied in spite of the wildcard. A subject that is not listed has
@@ -24,14 +24,14 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 		subjectLists.Put(l)
 		return Cost{}, err
 	}
-	l.begin(ctx, g, v, yield, selection{prefix: q.Prefix, skip: q.Skip, noIDs: q.NoIDs, progress: q.Progress})
+	l.begin(ctx, g, v, yield, selection{prefix: q.Prefix, skip: q.Skip, choices: q.Choices, noIDs: q.NoIDs, progress: q.Progress})
 	l.current = certain
 	l.wildcard, l.wildcardListed = false, false
 	l.exceptions = q.Exceptions && g.canExclude(l.r.Program)
 	l.runSubjects()
 	a, err := l.end(&l.unnamed, &l.named)
 	cost := Cost{Steps: a.Steps, Reads: a.Reads}
-	l.common = decisionKey{}
+	l.common, l.operands = decisionKey{}, nil
 	for i := range l.todo {
 		l.todo[i].reset()
 	}
@@ -89,6 +89,8 @@ type subjectList struct {
 	exceptions bool
 	// common is the decision for the subjects that no tuple names.
 	common decisionKey
+	// operands is nil until the list meets an intersection.
+	operands *operandChooser
 }
 
 // certainty says what a path proves about the subjects at its end. Smaller values are more certain. A
@@ -262,7 +264,7 @@ func (l *subjectList) followGuarded(i int32, n store.ObjectID, c certainty, s st
 	}
 	switch r := l.g.rewrites[i]; r.op {
 	case opIntersection:
-		l.intersection(r.span, n, c, s, !l.g.cyclic[i])
+		l.intersection(i, n, c, s)
 	case opExclusion:
 		l.followRewrite(r.from, n, c, s)
 		if l.rows.reaches(r.to) && (l.g.cyclic[i] || l.hasUnnamed(r.from, n, s)) {
@@ -273,24 +275,41 @@ func (l *subjectList) followGuarded(i int32, n store.ObjectID, c certainty, s st
 	}
 }
 
-// intersection follows the operands of an intersection. An operand that denies unnamed subjects names
-// every subject that can be allowed. If anySuffices is true, only the first such operand is followed.
-func (l *subjectList) intersection(operands span, n store.ObjectID, c certainty, s steps, anySuffices bool) {
-	children := l.g.children[operands.from:operands.to]
-	for _, k := range children {
+// intersection follows the operands of intersection i. An operand that denies unnamed subjects names every
+// subject that can be allowed. So only one such operand is followed, if possible the narrowest, unless
+// the intersection can depend on its own negation.
+func (l *subjectList) intersection(i int32, n store.ObjectID, c certainty, s steps) {
+	operands := l.g.operandsOf(i)
+	for _, k := range operands {
 		if !l.rows.reaches(k) {
 			return
 		}
 	}
-	for _, k := range children {
-		if anySuffices && !l.hasUnnamed(k, n, s) {
-			l.followRewrite(k, n, c, s)
-			return
+	if !l.g.cyclic[i] {
+		first := slices.Index(operands, l.narrowOperand(i, n))
+		for j := range operands {
+			if k := operands[(first+j)%len(operands)]; !l.hasUnnamed(k, n, s) {
+				l.followRewrite(k, n, c, s)
+				return
+			}
 		}
 	}
-	for _, k := range children {
+	for _, k := range operands {
 		l.followRewrite(k, n, c, s)
 	}
+}
+
+// narrowOperand returns the operand of intersection i that leads to the fewest subjects, and records new choices.
+func (l *subjectList) narrowOperand(i int32, n store.ObjectID) int32 {
+	if l.operands == nil {
+		l.operands = newOperandChooser(l.rows, maxEstimateReads, l.choices)
+	}
+	before := l.operands.estimates
+	operand := l.operands.fromObject(i, n)
+	if l.operands.estimates != before {
+		l.choices = l.operands.choices()
+	}
+	return operand
 }
 
 // probe adds the subjects that tuples of n name directly.
@@ -378,7 +397,11 @@ func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 		return
 	}
 	l.r.inline[0].ID = n
-	l.walkFor(&l.named).begin(l.ctx, l.g, &l.view, &l.r)
+	w := l.walkFor(&l.named)
+	// If a search from one subject has paid, one from the next will probably pay too.
+	isEager := w.narrowing.isEager || w.narrowing.hasCompleted
+	w.begin(l.ctx, l.g, &l.view, &l.r)
+	w.narrowing.isEager = isEager
 	a, err := l.decide(&l.named, l.r.Program, l.r.Object, 0)
 	got := decisionKey{decision: a.Decision, missing: a.Missing, err: err}
 	// If both n and "*" are conditional, n may be denied in a context that allows "*". The path to n does

@@ -53,7 +53,7 @@ func useFully(g *Graph) {
 	for p := range min(len(g.programs), 100) {
 		last := int32(len(g.programs) - 1 - p)
 		g.dependsOn(dependsKey{last, everyKind})
-		g.reverseIndexOf(last)
+		g.reverseIndexOf(goal(last))
 	}
 	for _, c := range g.caveats {
 		// The result does not matter.

@@ -23,6 +23,7 @@ func TestCheck_MutualGroupsEnd(t *testing.T) {
 		group:g19#member@user:ann = allowed
 		group:g0#member@user:bob = denied
 		group:g0#member@group:g7#member = allowed`)
+	w.graph.SetSearchMode(SearchNever) // so that the walk meets every cycle
 	a, _ := w.ask(w.question("group:g0#member@user:bob"))
 	if a.Steps != 20 || a.Reads > 20*23 {
 		t.Errorf("got %d steps and %d reads, want 20 steps and at most 460 reads", a.Steps, a.Reads)
@@ -110,13 +111,17 @@ func TestCheck_DepthIsAnErrorNeverDenied(t *testing.T) {
 	w.expect(strings.ReplaceAll(`
 		group:g0#member@user:edge = allowed
 		group:g0#member@user:over = DEEP
-		group:g0#member@user:nobody = DEEP
+		// the search from the subject shows that the rest of the chain cannot matter
+		group:g0#member@user:nobody = denied
 		group:g1#member@user:over = allowed
 		group:g40#member@user:nobody = denied
 		// a shorter way to the same group helps
 		group:short#member@user:deep = allowed
 		doc:a#read@user:nobody = denied
 		doc:a#read@user:deep = DEEP`, "DEEP", tooDeep))
+	w.graph.SetSearchMode(SearchNever)
+	w.expect("group:g0#member@user:nobody = " + tooDeep)
+	w.graph.SetSearchMode(SearchAlways)
 	var limit *LimitError
 	if _, err := w.ask(w.question("group:g0#member@user:over")); !errors.As(err, &limit) {
 		t.Errorf("%v", err)

@@ -16,6 +16,7 @@
 //   - A generation is a series of store views in which object IDs keep their meaning. See
 //     store.View.Generation.
 //   - The walk is the complete evaluator. The search is a faster one for plain unions.
+//   - A search from the subjects tells both which objects cannot matter. See narrowing.go.
 //
 // This package is not part of the supported API and may change in any version.
 package graph
@@ -37,7 +38,7 @@ type Graph struct {
 
 	// These fields are caches, which are filled on first use.
 	depends        atomic.Pointer[map[dependsKey]dependsOn]
-	reverseIndexes atomic.Pointer[map[int32]*reverseIndex]
+	reverseIndexes atomic.Pointer[map[goal]*reverseIndex]
 	polarities     atomic.Pointer[schema.Dependencies]
 
 	searchMode atomic.Int32
@@ -108,6 +109,8 @@ type program struct {
 	shapes span
 	// leaf is set if the program only makes a few lookups on its own object, and so needs no memo.
 	leaf bool
+	// isCyclic is set if the program can depend on its own negation.
+	isCyclic bool
 	// family lists this relation and all relations from which it takes members. It is nil unless
 	// this is a group relation, as defined in groups.go.
 	family []int32

@@ -36,6 +36,8 @@ func TestScheduler_EveryKindOfQuestionPauses(t *testing.T) {
 	for i := range n {
 		fmt.Fprintf(&tuples, "doc:%d#viewer@user:ann\ndoc:%d#banned@user:eve\ndoc:%d#maybe@user:ann[open]\n", i, i, i)
 		fmt.Fprintf(&tuples, "all#viewer@user:%d\nall#parent@doc:%d\n", i, i)
+		// This makes the subject's end of the checks as expensive as the object's.
+		fmt.Fprintf(&tuples, "doc:other%d#viewer@user:outsider\n", i)
 	}
 	w := newWorld(t, `
 caveat open(n int) { n > 0 }
@@ -50,10 +52,10 @@ definition doc {
 	permission under = viewer + parent->under
 }`, strings.ReplaceAll(tuples.String(), "all#", "doc:all#"))
 	all, ann := tuple.Object{Type: "doc", ID: "all"}, tuple.Subject{Type: "user", ID: "ann"}
-	nobody := []tuple.Subject{{Type: "user", ID: "nobody"}}
+	outsider := []tuple.Subject{{Type: "user", ID: "outsider"}}
 	check := func(permission string) func(Scheduler) (int, error) {
 		return func(scheduler Scheduler) (int, error) {
-			a, err := w.graph.Check(t.Context(), w.view(), &Question{Object: all, Permission: permission, Subjects: nobody, Now: noon, Scheduler: scheduler})
+			a, err := w.graph.Check(t.Context(), w.view(), &Question{Object: all, Permission: permission, Subjects: outsider, Now: noon, Scheduler: scheduler})
 			return a.Reads, err
 		}
 	}
@@ -69,7 +71,7 @@ definition doc {
 		"check by a walk":   check("over"),
 		"check by a search": check("under"),
 		"several checks": func(scheduler Scheduler) (int, error) {
-			r, err := w.graph.Resolve(context.Background(), w.view(), &Question{Object: all, Permission: "over", Subjects: nobody, Now: noon, Scheduler: scheduler})
+			r, err := w.graph.Resolve(context.Background(), w.view(), &Question{Object: all, Permission: "over", Subjects: outsider, Now: noon, Scheduler: scheduler})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -89,7 +91,7 @@ definition doc {
 			return cost.Reads, err
 		},
 		"explain": func(scheduler Scheduler) (int, error) {
-			e, err := w.graph.Explain(t.Context(), w.view(), &Question{Object: all, Permission: "over", Subjects: nobody, Now: noon, Scheduler: scheduler})
+			e, err := w.graph.Explain(t.Context(), w.view(), &Question{Object: all, Permission: "over", Subjects: outsider, Now: noon, Scheduler: scheduler})
 			if err != nil {
 				return 0, err
 			}

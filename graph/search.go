@@ -92,17 +92,20 @@ type unionSearch struct {
 	isOff bool
 }
 
-// SearchMode says when a Graph searches instead of walking. Answers are always the same, so
-// only tests change it.
+// SearchMode says when a Graph uses its shortcuts: the search for unions, and the searches from the subjects.
+// They may turn the error of a limit into the right answer and change nothing else, so only tests set a mode.
 type SearchMode int32
 
 const (
-	// SearchAlways uses the search wherever it is possible. It is the default.
+	// SearchAlways uses the shortcuts wherever they pay. It is the default.
 	SearchAlways SearchMode = iota
-	// SearchNever uses the walk instead.
+	// SearchNever uses only the walk.
 	SearchNever
-	// SearchRandomly skips the search half of the time.
+	// SearchRandomly skips the search for unions half of the time. Searches from the subjects begin at the
+	// first tuple that the walk follows.
 	SearchRandomly
+	// SearchForced completes each search from the subjects at the first tuple that the walk follows.
+	SearchForced
 )
 
 // SetSearchMode changes the mode for questions that begin later.
@@ -112,7 +115,7 @@ func (g *Graph) SetSearchMode(m SearchMode) { g.searchMode.Store(int32(m)) }
 // nor usersets as subjects. It also does not fill the memo, so it is not used if decisions share one.
 func (w *walk) canUseSearch() bool {
 	return w.contextual == nil && !w.usersets && !w.reusesMemo && !w.shortcut.isOff &&
-		(w.shortcut.mode == SearchAlways || w.shortcut.mode == SearchRandomly && rand.Uint32()&1 == 0)
+		w.shortcut.mode != SearchNever && (w.shortcut.mode != SearchRandomly || rand.Uint32()&1 == 0)
 }
 
 // search runs search number s from object n. ok is false if the subjects are in too many groups,
@@ -130,6 +133,9 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 			w.view.PrefetchRows(q.list[1].object)
 		}
 		current := q.list[i]
+		if w.narrowing.hasCompleted && w.isRuledOut(w.g.goalOfSearch(current.search), current.object) {
+			continue
+		}
 		w.depth = int(current.depth)
 		if w.depth > w.limits.Depth {
 			// The remaining visits are at least as deep.
@@ -179,7 +185,7 @@ func (w *walk) searchObject(v visit) (out value, ok bool) {
 			}
 		}
 		leadsToSubjects := r.next >= 0 && w.anyKind(w.g.searches[r.next].reach)
-		if leadsToSubjects && !w.enqueueRow(rows, sh, visit{search: r.next, depth: v.depth + 1}) {
+		if leadsToSubjects && !w.enqueueRow(rows, v.object, sh, visit{search: r.next, depth: v.depth + 1}) {
 			return value{truth: aborted}, true
 		}
 	}
@@ -250,14 +256,15 @@ func (w *walk) isTarget(sh *shape, id store.ObjectID) bool {
 	})
 }
 
-// enqueueRow queues a copy of next for each object that the current row leads to. It reports
+// enqueueRow queues a copy of next for each object that the current row of object n leads to. It reports
 // whether the walk may continue.
-func (w *walk) enqueueRow(rows *store.Rows, sh *shape, next visit) bool {
+func (w *walk) enqueueRow(rows *store.Rows, n store.ObjectID, sh *shape, next visit) bool {
 	if !w.chargeRead() {
 		return false
 	}
 	next.object = rows.Only()
-	if next.object != 0 {
+	if next.object != 0 && w.narrowing.idle > 0 {
+		w.narrowing.idle--
 		w.view.Prefetch(next.object)
 		w.reads++
 		if sh.bare {
@@ -265,13 +272,29 @@ func (w *walk) enqueueRow(rows *store.Rows, sh *shape, next visit) bool {
 		}
 		return true
 	}
-	for it := rows.Iter(); w.step(&it); {
+	for it, read := rows.Iter(), 0; w.step(&it); read++ {
 		f := it.Version()
 		if !w.chargeRead() {
 			return false
 		}
+		if !w.narrowing.isIdle() {
+			if s := w.narrow(w.g.goalOfSearch(next.search)); s != nil && read >= len(s.objects) {
+				return w.enqueueAmong(n, sh, next, s.objects)
+			}
+		}
 		if v, visible := w.evalTuple(sh, &f); visible && v.truth == allowed {
 			next.object = f.Subject
+			w.shortcut.visits.add(next)
+		}
+	}
+	return !w.hasEnded()
+}
+
+// enqueueAmong works like enqueueRow, but looks only for the tuples that name one of subjects.
+func (w *walk) enqueueAmong(n store.ObjectID, sh *shape, next visit, subjects []store.ObjectID) bool {
+	for i := 0; i < len(subjects) && !w.hasEnded(); i++ {
+		if w.find(n, sh, subjects[i]).truth == allowed {
+			next.object = subjects[i]
 			w.shortcut.visits.add(next)
 		}
 	}

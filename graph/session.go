@@ -62,7 +62,7 @@ func (s *Session) Check(o tuple.Object, permission string, subject tuple.Subject
 	if !w.isReusable() {
 		w.reset()
 	}
-	return a.Decision, w.reads, err
+	return a.Decision, w.totalReads(), err
 }
 
 // Close ends the session.

@@ -59,6 +59,8 @@ type row struct {
 	// value is the result of the current tuple's caveat, and allowed if it has none. It is aborted if
 	// the walk has stopped.
 	value value
+	// isVisible is false if the current tuple has expired, or if the schema does not allow it.
+	isVisible bool
 
 	shape      *shape
 	object     store.ObjectID
@@ -81,34 +83,40 @@ func (w *walk) row(n store.ObjectID, sh *shape) row {
 	return r
 }
 
-// next moves to the next tuple and reports whether there is one.
+// next moves to the next visible tuple and reports whether there is one.
 func (w *walk) next(r *row) bool {
+	for w.nextOrInvisible(r) {
+		if r.isVisible {
+			return true
+		}
+	}
+	return false
+}
+
+// nextOrInvisible works like next, but also stops at the tuples that next skips. Their value is denied.
+func (w *walk) nextOrInvisible(r *row) bool {
 	for {
-		var visible bool
 		switch {
 		case len(r.contextual) > 0:
 			f := &r.contextual[0]
 			r.contextual = r.contextual[1:]
 			r.subject = f.subject
-			r.value, visible = w.evalContextual(r.shape, f)
+			r.value, r.isVisible = w.evalContextual(r.shape, f)
 		case w.step(&r.stored):
 			f := r.stored.Version()
 			if w.contextual != nil && w.contextual.find(r.object, r.shape.id, f.Subject) != nil {
 				continue
 			}
 			r.subject = f.Subject
-			r.value, visible = w.evalTuple(r.shape, &f)
+			r.value, r.isVisible = w.evalTuple(r.shape, &f)
 		case !w.hasEnded():
 			return false
 		}
 		if w.hasEnded() || !w.chargeRead() {
-			r.value = value{truth: aborted}
+			r.value, r.isVisible = value{truth: aborted}, true
 			r.contextual, r.stored = nil, store.Iter{}
-			return true
 		}
-		if visible {
-			return true
-		}
+		return true
 	}
 }
 

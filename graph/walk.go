@@ -38,8 +38,8 @@ type walk struct {
 	// cycle is a failed value once the walk has met a cycle through a negation.
 	cycle value
 	// solver is set while the question is evaluated again because of such a cycle.
-	solver  *solver
-	reverse reverseSearch
+	solver    *solver
+	narrowing narrowing
 }
 
 // begin resets w and sets the question. It keeps no reference to r.
@@ -51,7 +51,7 @@ func (w *walk) begin(ctx context.Context, g *Graph, v *store.View, r *Resolved) 
 		w.contextual, w.locals = r.contextual, r.locals
 	}
 	w.since, w.until = math.MinInt64, math.MaxInt64
-	w.steps, w.reads, w.skipped, w.depth = 0, 0, 0, 0
+	w.steps, w.reads, w.searchReads, w.skipped, w.depth = 0, 0, 0, 0, 0
 	w.caveats.used = false
 	w.caveats.time, w.caveats.maxTime = 0, maxCaveatTime
 	w.cycle, w.deep, w.solver, w.err = value{}, value{}, nil, nil
@@ -62,6 +62,7 @@ func (w *walk) begin(ctx context.Context, g *Graph, v *store.View, r *Resolved) 
 	w.shortcut.targets.Reset(g.subjectKinds)
 	w.shortcut.hasTargets = false
 	w.shortcut.visits.list = w.shortcut.visits.list[:0]
+	w.narrowing.begin(w.shortcut.mode)
 	w.schedulePause()
 	w.setSubjects(r.Subjects())
 }
@@ -233,11 +234,9 @@ func (w *walk) members(shapes span, n store.ObjectID) value {
 			}
 			continue
 		}
-		for row := w.row(n, sh); w.next(&row); {
-			out = or(out, w.evalTarget(&row, sh.program))
-			if out.isSettled() {
-				return out
-			}
+		out = or(out, w.anyTarget(n, sh, sh.program))
+		if out.isSettled() {
+			return out
 		}
 	}
 	return out
@@ -268,11 +267,9 @@ func (w *walk) arrow(hops span, n store.ObjectID) value {
 		if h.target < 0 || !w.canGrant(h.target) || w.isAbsent(n, &w.g.shapes[h.shape]) {
 			continue
 		}
-		for row := w.row(n, &w.g.shapes[h.shape]); w.next(&row); {
-			out = or(out, w.evalTarget(&row, h.target))
-			if out.isSettled() {
-				return out
-			}
+		out = or(out, w.anyTarget(n, &w.g.shapes[h.shape], h.target))
+		if out.isSettled() {
+			return out
 		}
 	}
 	return out

@@ -279,6 +279,7 @@ func TestCheck_DiamondsAreCheap(t *testing.T) {
 	}
 	w := newWorld(t, forwardOnly, tuples.String())
 	w.expect(`group:a0#member@user:ann = denied`)
+	w.graph.SetSearchMode(SearchNever) // so that the walk visits every group
 	if a, _ := w.ask(w.question("group:a0#member@user:ann")); a.Steps != 2*depth+1 {
 		t.Errorf("got %d steps, want %d", a.Steps, 2*depth+1)
 	}

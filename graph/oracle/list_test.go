@@ -24,9 +24,10 @@ import (
 type lister func(g *graph.Graph, v store.View, part listPart, yield func(graph.Listed) bool) error
 
 type listPart struct {
-	prefix string
-	skip   uint64
-	noIDs  bool
+	prefix  string
+	skip    uint64
+	choices graph.Choices
+	noIDs   bool
 }
 
 // objectsOf lists objects of the type of q's object.
@@ -34,7 +35,7 @@ func objectsOf(q graph.Question) lister {
 	return func(g *graph.Graph, v store.View, part listPart, yield func(graph.Listed) bool) error {
 		_, err := g.ListObjects(context.Background(), v, &graph.ObjectsQuestion{
 			Type: q.Object.Type, Permission: q.Permission, Subjects: q.Subjects, Context: q.Context, Contextual: q.Contextual,
-			Now: q.Now, Limits: q.Limits, Prefix: part.prefix, Skip: part.skip, NoIDs: part.noIDs}, yield)
+			Now: q.Now, Limits: q.Limits, Prefix: part.prefix, Skip: part.skip, Choices: part.choices, NoIDs: part.noIDs}, yield)
 		return err
 	}
 }
@@ -45,7 +46,7 @@ func subjectsOf(q graph.Question) lister {
 		_, err := g.ListSubjects(context.Background(), v, &graph.SubjectsQuestion{
 			Object: q.Object, Permission: q.Permission, Type: q.Subjects[0].Type, Relation: q.Subjects[0].Relation,
 			Context: q.Context, Contextual: q.Contextual, Now: q.Now, Limits: q.Limits,
-			Prefix: part.prefix, Skip: part.skip, NoIDs: part.noIDs}, yield)
+			Prefix: part.prefix, Skip: part.skip, Choices: part.choices, NoIDs: part.noIDs}, yield)
 		return err
 	}
 }

@@ -22,20 +22,22 @@ import (
 type page struct {
 	ids     []string
 	answers []oracletest.Answer
-	last    uint64
-	more    bool
+	// last selects the results after this page.
+	last listPart
+	more bool
 }
 
-// page returns up to n results after a position.
-func (l lister) page(t testing.TB, g *graph.Graph, v store.View, prefix string, skip uint64, n int) page {
+// page returns the first n results of a part.
+func (l lister) page(t testing.TB, g *graph.Graph, v store.View, part listPart, n int) page {
 	t.Helper()
-	p := page{last: skip}
-	err := l(g, v, listPart{prefix: prefix, skip: skip}, func(r graph.Listed) bool {
+	p := page{last: part}
+	err := l(g, v, part, func(r graph.Listed) bool {
 		p.more = len(p.ids) == n
 		if p.more {
 			return false
 		}
-		p.ids, p.answers, p.last = append(p.ids, r.ID), append(p.answers, listedAnswer(r)), r.Position
+		p.ids, p.answers = append(p.ids, r.ID), append(p.answers, listedAnswer(r))
+		p.last.skip, p.last.choices = r.Position, r.Choices
 		return true
 	})
 	if err != nil {
@@ -107,12 +109,13 @@ func TestOracle_PagesOfAListMakeTheList(t *testing.T) {
 // with the part that has a prefix. It returns 1 if there were several pages.
 func (w *world) comparePages(views []func() (*graph.Graph, store.View), l lister) int {
 	g, v := views[0]()
-	whole := l.page(w.T, g, v, "", 0, 1<<20)
-	var got page
+	whole := l.page(w.T, g, v, listPart{}, 1<<20)
+	// Another store may choose other operands, which would change the order.
+	got := page{last: listPart{choices: whole.last.choices}}
 	pages := 0
 	for more := true; more; pages++ {
 		g, v := pick(w.Rand, views)()
-		p := l.page(w.T, g, v, "", got.last, 1+w.Rand.IntN(3))
+		p := l.page(w.T, g, v, got.last, 1+w.Rand.IntN(3))
 		got.ids, got.answers, got.last, more = append(got.ids, p.ids...), append(got.answers, p.answers...), p.last, p.more
 	}
 	prefix := pick(w.Rand, []string{"a", "b", "[", "*", "no", "b:1"})
@@ -123,7 +126,7 @@ func (w *world) comparePages(views []func() (*graph.Graph, store.View), l lister
 		}
 	}
 	g, v = pick(w.Rand, views)()
-	filtered := l.page(w.T, g, v, prefix, 0, 1<<20)
+	filtered := l.page(w.T, g, v, listPart{prefix: prefix, choices: whole.last.choices}, 1<<20)
 	for what, pair := range map[string][2]page{"pages": {whole, got}, "prefix " + prefix: {part, filtered}} {
 		for i := range pair {
 			for j := range pair[i].answers {

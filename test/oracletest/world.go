@@ -94,8 +94,8 @@ func NewWorld(t testing.TB, seed uint64, kinds random.Kinds) *World {
 	return w
 }
 
-// SearchMode makes worlds use the shortcut for unions always, never or randomly.
-func (w *World) SearchMode() graph.SearchMode { return graph.SearchMode(w.Seed / 3 % 3) }
+// SearchMode makes worlds use the shortcuts in each of the modes.
+func (w *World) SearchMode() graph.SearchMode { return graph.SearchMode(w.Seed / 3 % 4) }
 
 // shareMaskBits numbers the schema's shapes so that most of them share bits in masks, as in
 // a large schema.

@@ -22,6 +22,7 @@ const (
 	StaleAny            = false
 	IgnoresDivergence   = false
 	SearchDenies        = false
+	SearchMissesBans    = false
 	TrustFiles          = false
 	TrustAnyNode        = false
 	ReplicaLoses        = false

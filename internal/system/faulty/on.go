@@ -48,6 +48,8 @@ var (
 	IgnoresDivergence = bug("ignores-divergence")
 	// SearchDenies makes the shortcut for unions deny one check in 10,000.
 	SearchDenies = bug("search-denies")
+	// SearchMissesBans makes the search from the subjects overlook tuples on the right side of an exclusion.
+	SearchMissesBans = bug("search-misses-bans")
 	// TrustFiles makes a node send and store log entries without verifying them.
 	TrustFiles = bug("trust-files")
 	// TrustAnyNode makes the node service answer any node, and believe any node's answers.

@@ -1,0 +1,85 @@
+package oracle_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/test/oracletest"
+	"github.com/pemba-authz/pemba/test/random"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A growth turns copy number i of a template into a tuple that widens only one end of all questions.
+type growth func(template tuple.Tuple, i int) tuple.Tuple
+
+// belowObjects gives the objects of a world new subjects, and hangs trees of further ones below those.
+func belowObjects(t tuple.Tuple, i int) tuple.Tuple {
+	t.Subject.ID = fmt.Sprint("new", i)
+	if i%4 == 3 {
+		t.Object.ID = fmt.Sprint("new", i/8)
+	}
+	return t
+}
+
+// aboveSubjects lets new objects name the subjects of a world, and lets further ones name those.
+func aboveSubjects(t tuple.Tuple, i int) tuple.Tuple {
+	t.Object.ID = fmt.Sprint("new", i)
+	if i%4 == 3 {
+		t.Subject.ID = fmt.Sprint("new", i/8)
+	}
+	return t
+}
+
+// Tuples that concern only one end of a check do not make it more expensive, whatever the operators are.
+func TestGrowth_ReadsFollowTheCheaperEnd(t *testing.T) {
+	const few, many = 10_000, 100_000
+	for name, grow := range map[string]growth{"below the object": belowObjects, "of the subject": aboveSubjects} {
+		t.Run(name, func(t *testing.T) {
+			oracletest.ForEachSeed(t, 12, func(seed uint64) {
+				small, questions := grownWorld(t, seed, grow, few)
+				large, _ := grownWorld(t, seed, grow, many)
+				for _, q := range questions {
+					before, _ := small.Graph.Check(t.Context(), oracletest.ViewOf(t, small.Store, 0), &q)
+					after, _ := large.Graph.Check(t.Context(), oracletest.ViewOf(t, large.Store, 0), &q)
+					if after.Reads > 2*before.Reads {
+						t.Errorf("seed %d: %s#%s for %v: got %d reads beside %d tuples and %d beside %d, want at most twice as many\n%s",
+							seed, q.Object, q.Permission, q.Subjects, before.Reads, few, after.Reads, many, schema.Print(small.Schema))
+					}
+				}
+			})
+		})
+	}
+}
+
+// grownWorld returns a random world with about n further tuples, and questions that depend only on the seed.
+func grownWorld(t *testing.T, seed uint64, grow growth, n int) (*world, []graph.Question) {
+	w := newWorld(t, seed, random.Kinds{Negation: true, Traits: true, Dense: seed%2 == 0})
+	w.Graph.SetSearchMode(graph.SearchAlways)
+	rev := w.Write(60)
+	var questions []graph.Question
+	for range 8 {
+		base := random.Question(w.Rand, w.Schema)
+		questions = append(questions, oracletest.Questions(w.Rand, w.Solve(rev, &base), base, 8)...)
+	}
+
+	text := schema.Print(w.Schema)
+	templates := slices.DeleteFunc(random.Tuples(w.Rand, w.Schema, 40, false), func(t tuple.Tuple) bool {
+		// A wildcard concerns every subject, and .all() must read its row until it finds a tuple that has not expired.
+		return t.Subject.IsWildcard() || t.Expires != 0 && strings.Contains(text, t.Relation+".all(")
+	})
+	var tuples []tuple.Tuple
+	// Rows are read from the newest tuple on, so the worlds of all sizes get the same newest tuples.
+	for i := n / max(len(templates), 1); i >= 0; i-- {
+		for _, template := range templates {
+			tuples = append(tuples, grow(template, i))
+		}
+	}
+	for part := range slices.Chunk(oracletest.Distinct(tuples), 10_000) {
+		w.TouchAll(part)
+	}
+	return w, questions
+}

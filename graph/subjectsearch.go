@@ -1,0 +1,218 @@
+package graph
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A subjectSearch follows tuples backwards from the subjects of a walk, breadth first, and collects the
+// objects on which the goal of its index could allow them. It ignores caveats and exclusions, and follows only
+// one operand of each intersection. So it finds too much, but never too little.
+//
+// It advances in small steps. Their number and order depend only on the view and the time, and not on the
+// node, because the positions in a list may depend on how far a search has come.
+type subjectSearch struct {
+	index *reverseIndex
+	// table maps a program number of the index and an object to an index into states.
+	table  table
+	states []foundState
+	// objects lists the objects that were found for the goal.
+	objects []store.ObjectID
+
+	// starts holds the edges from the subjects that have yet to be followed.
+	starts []searchStart
+	// The search follows the edges of states[current], or those of a subject while current is -1. from is the
+	// object at which they start, and edges holds those that remain.
+	current int32
+	from    store.ObjectID
+	edges   []reverseEdge
+	// edge is being followed, over the tuples that remain in contextual and in stored.
+	edge       *reverseEdge
+	contextual []*contextualTuple
+	stored     store.Iter
+
+	// isEstimate says that only the size is wanted, so rows that lead no further are not read.
+	isEstimate bool
+	progress   estimate
+}
+
+// foundState is a program on an object that a subjectSearch has found.
+type foundState struct {
+	number int32
+	object store.ObjectID
+	// previous is the index of the state that has led here, or -1. shape is that of the edge from there.
+	previous, shape int32
+}
+
+// foundStateBytes is the memory of a foundState, with its hash slots and the unused ends of slices.
+const foundStateBytes = 80
+
+// searchStart is a subject or a wildcard with edges that start at it.
+type searchStart struct {
+	id    store.ObjectID
+	edges []reverseEdge
+}
+
+// begin starts s again from the subjects of w.
+func (s *subjectSearch) begin(w *walk, index *reverseIndex) {
+	s.end()
+	s.table.reset()
+	s.index, s.current = index, -1
+	for _, subject := range w.subjectsByName() {
+		if subject.Program >= 0 {
+			if number, ok := index.numbers[subject.Program]; ok {
+				s.add(w, foundState{number: number, object: subject.ID, previous: -1, shape: -1})
+			}
+			s.starts = append(s.starts, searchStart{subject.ID, index.usersets[subject.Program]})
+			continue
+		}
+		edges := index.subjects[subject.Type]
+		for i, edge := range edges {
+			id := subject.ID
+			if edge.shape >= 0 {
+				id = subject.idForShape(&w.g.shapes[edge.shape])
+			}
+			if id != 0 {
+				s.starts = append(s.starts, searchStart{id, edges[i : i+1]})
+			}
+		}
+	}
+	slices.Reverse(s.starts)
+}
+
+// end drops the references to the view and the graph, and keeps small tables for another search.
+func (s *subjectSearch) end() {
+	const maxPooled = 1024
+	if len(s.states) > maxPooled || cap(s.starts) > maxPooled {
+		*s = subjectSearch{}
+		return
+	}
+	clear(s.starts[:cap(s.starts)])
+	*s = subjectSearch{table: s.table, states: s.states[:0], objects: s.objects[:0], starts: s.starts[:0]}
+}
+
+// subjectsByName returns the subjects in an order that is the same on all nodes, which that of their IDs is not.
+func (w *walk) subjectsByName() []ResolvedSubject {
+	if len(w.subjects) == 1 {
+		return w.subjects
+	}
+	nameOf := func(n store.ObjectID) string {
+		if n == 0 {
+			return ""
+		}
+		return w.object(n).ID
+	}
+	return slices.SortedFunc(slices.Values(w.subjects), func(a, b ResolvedSubject) int {
+		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Program, b.Program), cmp.Compare(nameOf(a.ID), nameOf(b.ID)))
+	})
+}
+
+// has reports whether s has found object n for its goal.
+func (s *subjectSearch) has(n store.ObjectID) bool {
+	_, ok := s.table.find(0, n)
+	return ok
+}
+
+func (s *subjectSearch) estimate() estimate { return s.progress }
+
+// advance makes one read, or finds that s is complete. If the walk ends meanwhile, s is unusable.
+func (s *subjectSearch) advance(w *walk) {
+	switch {
+	case len(s.contextual) > 0:
+		s.addObject(w, s.contextual[0].object)
+		s.contextual = s.contextual[1:]
+	case w.step(&s.stored):
+		// A tuple that has not expired yet need not limit the validity of the answer, unless the walk uses it.
+		if f := s.stored.Version(); f.Expires == 0 || f.Expires > w.now || w.isUnexpired(f.Expires) {
+			s.addObject(w, f.Object)
+		}
+	case w.hasEnded():
+		return
+	case s.nextEdge():
+		s.openRow(w)
+	default:
+		s.progress.isComplete = true
+		return
+	}
+	w.chargeSearchRead()
+}
+
+// nextEdge moves to the next edge, and reports whether there is one.
+func (s *subjectSearch) nextEdge() bool {
+	for len(s.edges) == 0 {
+		switch last := len(s.starts) - 1; {
+		case last >= 0:
+			s.from, s.edges = s.starts[last].id, s.starts[last].edges
+			s.starts = s.starts[:last]
+		case int(s.current)+1 < len(s.states):
+			s.current++
+			state := s.states[s.current]
+			s.from, s.edges = state.object, s.index.viaTuples[state.number]
+		default:
+			return false
+		}
+	}
+	s.edge, s.edges = &s.edges[0], s.edges[1:]
+	return true
+}
+
+// openRow looks up the tuples over which the current edge leads.
+func (s *subjectSearch) openRow(w *walk) {
+	if s.edge.shape < 0 {
+		s.progress.size++
+		s.addObject(w, s.from)
+		return
+	}
+	shape := w.g.shapes[s.edge.shape].id
+	s.contextual = w.contextual.naming(s.from, shape)
+	if !isLocal(s.from) {
+		s.stored = w.view.Reverse(s.from, shape)
+	}
+	if faulty.SearchMissesBans && w.memo.stratum > 0 {
+		s.contextual, s.stored = nil, store.Iter{}
+	}
+	s.progress.size += len(s.contextual) + s.stored.MaxLen()
+	if s.isEstimate && !s.index.hasEdges(s.edge.target) {
+		s.contextual, s.stored = nil, store.Iter{}
+	}
+}
+
+// addObject records that the current edge has led to object n.
+func (s *subjectSearch) addObject(w *walk, n store.ObjectID) {
+	s.add(w, foundState{number: s.edge.target, object: n, previous: s.current, shape: s.edge.shape})
+}
+
+// add records a state, unless it is known, and then the states that it leads to on the same object.
+func (s *subjectSearch) add(w *walk, state foundState) {
+	if state.object == 0 {
+		// No tuple names this subject.
+		return
+	}
+	at, isNew := s.table.add(state.number, state.object)
+	if !isNew {
+		return
+	}
+	s.states = append(s.states, state)
+	w.narrowing.bytes += foundStateBytes
+	if state.number == 0 {
+		s.objects = append(s.objects, state.object)
+	}
+	for _, edge := range s.index.sameObject[state.number] {
+		s.add(w, foundState{number: edge.target, object: state.object, previous: at, shape: -1})
+	}
+}
+
+// pathTo returns the tuples between objects over which s has found object n for its goal.
+func (s *subjectSearch) pathTo(g *Graph, n store.ObjectID) map[contextualRow]store.ObjectID {
+	path := map[contextualRow]store.ObjectID{}
+	at, _ := s.table.find(0, n)
+	for state := s.states[at]; state.previous >= 0; state = s.states[state.previous] {
+		if state.shape >= 0 {
+			path[contextualRow{state.object, g.shapes[state.shape].id}] = s.states[state.previous].object
+		}
+	}
+	return path
+}
