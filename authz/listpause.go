@@ -107,7 +107,7 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 
 // runWalk resumes w for this page, and keeps it if it pauses again.
 func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool) error {
-	*w.task = task{scheduler: l.task.scheduler}
+	*w.task = task{scheduler: l.task.scheduler, leased: w.task.leased}
 	l.task = w.task
 	ctx, cancel := context.WithCancel(ctx)
 	w.Context = ctx

@@ -8,7 +8,7 @@ const (
 	// MaxUpdates limits the updates of a write, and the tuples in a batch of an import.
 	MaxUpdates = store.MaxUpdates
 	// MaxContextual limits the contextual tuples of a question.
-	MaxContextual = 100
+	MaxContextual = 1000
 	// MaxExpandNodes limits the nodes in the tree of an expansion.
 	MaxExpandNodes = 100_000
 	// MaxFilters limits the relations that a read selects, and the types or filters of a watch or a reflection.

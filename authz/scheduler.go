@@ -2,6 +2,7 @@ package authz
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
@@ -22,6 +23,8 @@ type task struct {
 	// pay for the lookup.
 	joined *work.Task
 	own    work.Task
+	// leased is the memory of all leases of the operation. It is nil until the first lease.
+	leased *int64
 }
 
 func (t *task) join(ctx context.Context) *work.Task {
@@ -50,7 +53,10 @@ func (t *task) Acquire(ctx context.Context) error { return t.join(ctx).Acquire(c
 
 // Lease implements graph.Lender.
 func (t *task) Lease(ctx context.Context) graph.Lease {
-	return t.scheduler.Memory.Lease(work.Of(ctx).Owner())
+	if t.leased == nil {
+		t.leased = new(int64)
+	}
+	return t.scheduler.Memory.LeasePart(work.Of(ctx).Owner(), t.leased)
 }
 
 // yield pauses between the items of a request. See work.Task.Yield. Errors have type *Error.
@@ -115,7 +121,14 @@ func BudgetError(reason apierr.Reason, e *work.BudgetError) *Error {
 		Fix: "try again later, with fewer or smaller requests at a time; further nodes add to each budget, and a higher --memory-limit to most"}
 }
 
+// overloaded converts a refusal of processor time or of memory.
 func overloaded(refusal *work.BudgetError) *Error {
+	if refusal.NeverFits {
+		e := BudgetError(apierr.TooLarge, refusal)
+		e.Message = fmt.Sprintf("this request needs more memory than %s may ever hold of this node's budget %s", refusal.Owner, refusal.Budget)
+		e.Fix = "ask a narrower question, or start the nodes with a higher --memory-limit"
+		return e
+	}
 	e := BudgetError(apierr.Overloaded, refusal)
 	e.Retry = time.Second
 	return e

@@ -50,8 +50,8 @@ const (
 	// Change or split it as the message says.
 	ReasonInvalidWrite Reason = "INVALID_WRITE"
 	// ReasonTooLarge has the code INVALID_ARGUMENT. The write or the schema does not fit into one
-	// command, or the schema needs too much memory. Send fewer or smaller tuples at a time, or
-	// shorten the schema.
+	// command, or the schema or the question needs too much memory. Send fewer or smaller tuples at
+	// a time, shorten the schema, or ask a narrower question.
 	ReasonTooLarge Reason = "TOO_LARGE"
 	// ReasonBroadFilter has the code INVALID_ARGUMENT. The filter of a deletion has a type but no
 	// ID. Narrow the filter, or set "all" to confirm it.

@@ -270,7 +270,7 @@ func TestCheck_ContextualTuples(t *testing.T) {
 		})
 	}
 	q := w.question("doc:a#viewer@user:ann")
-	for i := range 101 {
+	for i := range 1001 {
 		q.Contextual = append(q.Contextual, parseTuples(t, fmt.Sprintf("group:x#member@user:u%d", i))...)
 	}
 	var limit *LimitError

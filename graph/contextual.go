@@ -22,6 +22,22 @@ type locals struct {
 	inline   [2]tuple.Object
 	n        int
 	overflow []tuple.Object
+	// index maps the first len(index) names to their IDs. Questions share it, so only addToIndex changes it.
+	index map[tuple.Object]store.ObjectID
+}
+
+// addToIndex makes find fast for all names so far, unless they are few. l must not have been copied yet.
+func (l *locals) addToIndex() {
+	const maxScanned = 8
+	if l.n <= maxScanned {
+		return
+	}
+	if l.index == nil {
+		l.index = map[tuple.Object]store.ObjectID{}
+	}
+	for i := len(l.index); i < l.n; i++ {
+		l.index[l.get(i)] = localBit | store.ObjectID(i)
+	}
 }
 
 func (l *locals) get(i int) tuple.Object {
@@ -33,7 +49,10 @@ func (l *locals) get(i int) tuple.Object {
 
 // find returns the local ID of o, or 0 if o has none.
 func (l *locals) find(o tuple.Object) store.ObjectID {
-	for i := range l.n {
+	if n, ok := l.index[o]; ok {
+		return n
+	}
+	for i := len(l.index); i < l.n; i++ {
 		if l.get(i) == o {
 			return localBit | store.ObjectID(i)
 		}
@@ -181,7 +200,7 @@ func (s *SharedContextual) resolveObject(v store.View, sym store.Sym, object tup
 const maxUnpausedContext = 256
 
 // contextualPerPause is the number of contextual tuples and overrides that are resolved between two pauses.
-const contextualPerPause = 1024
+const contextualPerPause = 256
 
 // resolveContextual validates the contextual tuples and the overrides of q, and adds them to r.
 func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question, r *Resolved) error {
@@ -212,6 +231,7 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question
 		if err := g.addContextual(v, o, r); err != nil {
 			return &ContextualError{Index: i, Tuple: o.Tuple, Err: err}
 		}
+		r.locals.addToIndex()
 	}
 	if err := checkSingle(ctx, v, q.Contextual, r.Scheduler); err != nil {
 		return err

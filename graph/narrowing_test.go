@@ -218,3 +218,17 @@ func TestNarrowing_NeverFailsACheck(t *testing.T) {
 		t.Errorf("got %d refused leases, want 1", lender.refusals)
 	}
 }
+
+// The groups of a token may be sent as contextual tuples, up to the limit.
+func TestContextual_ManyGroups(t *testing.T) {
+	w := newWorld(t, wideSchema, "doc:a#viewer@group:g0#member")
+	q := w.question("doc:a#view@user:ann")
+	q.Contextual = parseTuples(t, repeated(1000, "group:g%#member@user:ann"))
+	w.expectWithin(q, Allowed, 10)
+	q.Contextual[0] = parseTuples(t, "doc:a#viewer@group:g999#member")[0]
+	w.expectWithin(q, Allowed, 10)
+	q.Contextual = parseTuples(t, repeated(1001, "group:g%#member@user:ann"))
+	if _, err := w.ask(q); !errors.As(err, new(*LimitError)) {
+		t.Errorf("got %v for 1,001 tuples, want a LimitError", err)
+	}
+}

@@ -14,9 +14,9 @@ type Limits struct {
 	// Depth limits the steps from object to object along one path. The default is DefaultDepth, and
 	// the value must not exceed MaxDepth.
 	Depth int
-	// Reads limits the lookups in the store plus the tuples that are read. The default is 1,000,000.
+	// Reads limits the lookups in the store plus the tuples that are read. The default is 20,000,000.
 	Reads int
-	// Contextual limits the number of contextual tuples. The default is 100.
+	// Contextual limits the number of contextual tuples. The default is 1,000.
 	Contextual int
 	// List limits the reads of a whole list. The default is 20,000,000.
 	List int
@@ -30,13 +30,11 @@ const (
 	MaxDepth = 500
 )
 
-// These are the defaults of Limits.Reads and Limits.List.
-const (
-	defaultReads     = 1_000_000
-	defaultListReads = 20_000_000
-)
+// defaultReads is the default of Limits.Reads and of Limits.List, so that a check does not fail where the list
+// that contains its answer succeeds.
+const defaultReads = 20_000_000
 
-var defaultLimits = Limits{Depth: DefaultDepth, Reads: defaultReads, Contextual: 100, List: defaultListReads}
+var defaultLimits = Limits{Depth: DefaultDepth, Reads: defaultReads, Contextual: 1000, List: defaultReads}
 
 func (l Limits) withDefaults() Limits {
 	if l == (Limits{}) {

@@ -130,7 +130,7 @@ func TestLargeOrganization_CallsEndWithTheirRequest(t *testing.T) {
 	}
 
 	s.tenant.Scheduler().Memory.Size = 100 * n
-	w.refuses("OVERLOADED", errorOfList(s.What(t.Context(), owner, robot, Resource{}, page)))
+	w.refuses("TOO_LARGE", errorOfList(s.What(t.Context(), owner, robot, Resource{}, page)))
 }
 
 func errorOfList[T any](_ []T, _ string, err error) error { return err }

@@ -15,7 +15,7 @@ import (
 // gets the server's error.
 const (
 	maxContext    = 64 << 10 // bytes
-	maxContextual = 100
+	maxContextual = 1000
 	maxQuestions  = 1000
 )
 

@@ -80,6 +80,8 @@ type BudgetError struct {
 	Owner  Owner
 	// The owner holds Held units, has asked for Needed more, and may hold Share.
 	Held, Needed, Share int64
+	// NeverFits says that the operation of a Lease would be refused even if nothing else used the budget.
+	NeverFits bool
 }
 
 func (e *BudgetError) Error() string {

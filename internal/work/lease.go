@@ -1,6 +1,9 @@
 package work
 
-import "context"
+import (
+	"context"
+	"errors"
+)
 
 // A Lease is what one operation holds of a Budget, if that grows during the operation. Only one goroutine may use
 // it at a time. It implements graph.Lease.
@@ -8,10 +11,18 @@ type Lease struct {
 	budget *Budget
 	owner  Owner
 	held   int64
+	// total is what this lease and the others of its operation hold together.
+	total *int64
 }
 
 // Lease returns an empty lease for an owner. The caller must release it.
-func (b *Budget) Lease(owner Owner) *Lease { return &Lease{budget: b, owner: owner} }
+func (b *Budget) Lease(owner Owner) *Lease { return b.LeasePart(owner, new(int64)) }
+
+// LeasePart works like Lease, for an operation that has several leases. They keep their sum in *total, and must
+// not be used concurrently.
+func (b *Budget) LeasePart(owner Owner, total *int64) *Lease {
+	return &Lease{budget: b, owner: owner, total: total}
+}
 
 // Raise raises the lease to n units, unless it has that many. The error is a *BudgetError.
 func (l *Lease) Raise(n int64) error {
@@ -24,9 +35,17 @@ func (l *Lease) Raise(n int64) error {
 		err = l.budget.Take(l.owner, n-l.held)
 	}
 	if err == nil {
-		l.held = n
+		l.hold(n)
+	}
+	if refusal, ok := errors.AsType[*BudgetError](err); ok {
+		refusal.NeverFits = *l.total-l.held+n > l.budget.MaxShare(l.owner)
 	}
 	return err
+}
+
+func (l *Lease) hold(n int64) {
+	*l.total += n - l.held
+	l.held = n
 }
 
 // Await releases the lease, and waits until it can hold n units. The error is the cause of ctx.
@@ -35,12 +54,12 @@ func (l *Lease) Await(ctx context.Context, n int64) error {
 	if err := l.budget.Await(ctx, l.owner, n); err != nil {
 		return err
 	}
-	l.held = n
+	l.hold(n)
 	return nil
 }
 
 // Release returns what the lease holds. Calling it again does no harm.
 func (l *Lease) Release() {
 	l.budget.Release(l.owner, l.held)
-	l.held = 0
+	l.hold(0)
 }

@@ -37,8 +37,8 @@ var sections = []Section{
 		{"INVALID_WRITE", CodeInvalidArgument,
 			"The write cannot be applied as it is. Change or split it as the message says."},
 		{"TOO_LARGE", CodeInvalidArgument,
-			"The write or the schema does not fit into one command, or the schema needs too much memory. " +
-				"Send fewer or smaller tuples at a time, or shorten the schema."},
+			"The write or the schema does not fit into one command, or the schema or the question needs too much memory. " +
+				"Send fewer or smaller tuples at a time, shorten the schema, or ask a narrower question."},
 		{"BROAD_FILTER", CodeInvalidArgument,
 			`The filter of a deletion has a type but no ID. Narrow the filter, or set "all" to confirm it.`},
 		{"MALFORMED_TOKEN", CodeInvalidArgument,

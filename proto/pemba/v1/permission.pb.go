@@ -2814,7 +2814,7 @@ type CheckRequest struct {
 	// stay exact.
 	ContextJson string `protobuf:"bytes,5,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
 	// Contextual tuples, which count for this request only. The schema must allow them.
-	// Up to 100.
+	// Up to 1,000.
 	ContextualTuples []*Tuple `protobuf:"bytes,6,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
 	// Selects the revision to read. The default is any.
 	Consistency *Consistency `protobuf:"bytes,7,opt,name=consistency,proto3" json:"consistency,omitempty"`
@@ -3001,7 +3001,7 @@ type BatchCheckRequest struct {
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// 1 to 1,000 checks.
 	Items []*BatchCheckItem `protobuf:"bytes,2,rep,name=items,proto3" json:"items,omitempty"`
-	// See CheckRequest.contextual_tuples. Up to 100 for all checks.
+	// See CheckRequest.contextual_tuples. Up to 1,000 for all checks.
 	ContextualTuples []*Tuple `protobuf:"bytes,3,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
 	// Selects the revision for all checks. The default is any.
 	Consistency *Consistency `protobuf:"bytes,4,opt,name=consistency,proto3" json:"consistency,omitempty"`
