@@ -16,14 +16,15 @@ import (
 // but not what it changed.
 //
 // The search reads each change once, from newer to older ones. It stops when it has found all tuples, reaches
-// a gap or the beginning of the trail, or shouldContinue returns false. since is the time back to which
+// a gap or the beginning of the trail, or pause fails. since is the time back to which
 // it has searched. If found[i] is nil, tuples[i] was written before since, or at an unknown time if since is zero.
+// So the result of a shorter search is true as well, and the error of pause is not returned.
 func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple,
-	shouldContinue func() bool) (found []*Record, since time.Time, err error) {
+	pause func() error) (found []*Record, since time.Time, err error) {
 	if err := t.changes.await(ctx, revision); err != nil {
 		return nil, since, err
 	}
-	search := NewWriteSearch(tenant, incarnation, tuples, shouldContinue)
+	search := NewWriteSearch(tenant, incarnation, tuples, pause)
 	for until := revision; !search.IsOver(); {
 		p, err := t.changes.part(Request{At: until, IsNewest: true}, partBlocks)
 		if err != nil {
@@ -41,7 +42,7 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 	return search.Found, search.Since, nil
 }
 
-// tuplesPerPause is the number of wanted tuples that NewWriteSearch prepares between two calls of shouldContinue.
+// tuplesPerPause is the number of wanted tuples that NewWriteSearch prepares between two calls of pause.
 const tuplesPerPause = 1024
 
 // writtenStart precedes the written tuples in a line. It cannot occur inside a JSON string, whose quotes are escaped.
@@ -52,18 +53,18 @@ type WriteSearch struct {
 	Found []*Record
 	Since time.Time
 
-	tenant         string
-	incarnation    uint64
-	shouldContinue func() bool
+	tenant      string
+	incarnation uint64
+	pause       func() error
 	// wanted maps each tuple that is still being looked for, as a JSON string, to its indexes in Found.
 	wanted map[string][]int
 }
 
 // NewWriteSearch returns a search that has not read anything yet.
-func NewWriteSearch(tenant string, incarnation uint64, tuples []tuple.Tuple, shouldContinue func() bool) *WriteSearch {
-	s := &WriteSearch{Found: make([]*Record, len(tuples)), tenant: tenant, incarnation: incarnation, shouldContinue: shouldContinue, wanted: map[string][]int{}}
+func NewWriteSearch(tenant string, incarnation uint64, tuples []tuple.Tuple, pause func() error) *WriteSearch {
+	s := &WriteSearch{Found: make([]*Record, len(tuples)), tenant: tenant, incarnation: incarnation, pause: pause, wanted: map[string][]int{}}
 	for i, tp := range tuples {
-		if i%tuplesPerPause == tuplesPerPause-1 && !shouldContinue() {
+		if i%tuplesPerPause == tuplesPerPause-1 && pause() != nil {
 			clear(s.wanted)
 			break
 		}
@@ -73,7 +74,7 @@ func NewWriteSearch(tenant string, incarnation uint64, tuples []tuple.Tuple, sho
 	return s
 }
 
-// IsOver reports whether all tuples have been found, or shouldContinue has returned false.
+// IsOver reports whether all tuples have been found, or pause has failed.
 func (s *WriteSearch) IsOver() bool { return len(s.wanted) == 0 }
 
 // Add searches the lines that directly precede those of the previous call. They are ordered oldest first.
@@ -81,7 +82,7 @@ func (s *WriteSearch) Add(lines []byte) error {
 	for rest := lines; len(rest) > 0 && !s.IsOver(); {
 		start := bytes.LastIndexByte(rest[:len(rest)-1], '\n') + 1
 		_, written, hasWritten := bytes.Cut(rest[start:], []byte(writtenStart))
-		if hasWritten && !s.shouldContinue() {
+		if hasWritten && s.pause() != nil {
 			clear(s.wanted)
 			return nil
 		}

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -46,7 +47,13 @@ func TestWritten_IsTheLastWriteBeforeTheRevision(t *testing.T) {
 
 	find := func(revision uint64, steps int, tuples ...tuple.Tuple) string {
 		t.Helper()
-		found, since, err := trail.Written(t.Context(), "shop", 1, revision, tuples, func() bool { steps--; return steps >= 0 })
+		found, since, err := trail.Written(t.Context(), "shop", 1, revision, tuples, func() error {
+			steps--
+			if steps < 0 {
+				return context.Canceled
+			}
+			return nil
+		})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -96,7 +103,7 @@ func TestWritten_WaitsForTheRevision(t *testing.T) {
 		t.Fatal(err)
 	}
 	find := func(ctx context.Context) (string, error) {
-		found, _, err := trail.Written(ctx, "shop", 1, 2, []tuple.Tuple{a}, func() bool { return true })
+		found, _, err := trail.Written(ctx, "shop", 1, 2, []tuple.Tuple{a}, pace.Never)
 		if err != nil {
 			return "", err
 		}
@@ -134,7 +141,7 @@ func TestWritten_ByTheRestoreOfTheTenant(t *testing.T) {
 	change(t, trail, 1, "shop", "deleted", nil, []tuple.Tuple{viewer})
 	change(t, trail, 2, tenantname.Name("shop").Restoring(), "restored", nil, []tuple.Tuple{viewer})
 	trail.Applied(3, 3e9)
-	found, _, err := trail.Written(t.Context(), "shop", 3, 3, []tuple.Tuple{viewer}, func() bool { return true })
+	found, _, err := trail.Written(t.Context(), "shop", 3, 3, []tuple.Tuple{viewer}, pace.Never)
 	if err != nil || found[0] == nil || found[0].Caller != "restored" {
 		t.Errorf("%v, %v", found, err)
 	}

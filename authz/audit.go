@@ -224,7 +224,7 @@ func (l *openLog) findWritten(ctx context.Context, v store.View, t *task, tuples
 	defer endRead()
 	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, maxSearchTime))
 	defer cancel()
-	records, since, err := l.full().Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })
+	records, since, err := l.full().Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() error { return t.Pause(search) })
 	if err != nil {
 		return nil, time.Time{}, auditError(ctx, err)
 	}

@@ -3,6 +3,7 @@ package authz
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -62,19 +63,18 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	defer t.release()
 	out := &Completion{Token: tn.log.token(v)}
 	versions := 0
-	// spend counts the work of n versions, and reports whether the search may continue.
-	spend := func(n int) bool {
-		if err != nil || out.IsTruncated {
-			return false
-		}
+	// spend counts the work of n versions. Once it has returned an error, it keeps returning it.
+	spend := func(n int) error {
 		versions += n
-		if versions%store.ScanStep < n {
+		if err == nil && versions%store.ScanStep < n {
 			err = t.Pause(ctx)
-			out.IsTruncated = versions >= cmp.Or(r.maxVersions, maxCompleteVersions)
+			if err == nil && versions >= cmp.Or(r.maxVersions, maxCompleteVersions) {
+				err = errTruncated
+			}
 		}
-		return err == nil && !out.IsTruncated
+		return err
 	}
-	keepGoing := func() bool { return spend(store.ScanStep) }
+	pause := func() error { return spend(store.ScanStep) }
 
 	// Collect the types to search, and the objects whose ID equals the query.
 	var names []string
@@ -85,19 +85,21 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 		}
 		names = append(names, d.Name)
 		types = append(types, v.Symbols().Lookup(d.Name))
-		if o := (tuple.Object{Type: d.Name, ID: r.Query}); tuple.ValidID(o.ID) && isNamed(v, o, keepGoing) {
+		if o := (tuple.Object{Type: d.Name, ID: r.Query}); tuple.ValidID(o.ID) && isNamed(v, o, pause) {
 			matches.consider(o)
 		}
 	}
 
 	// Scan for the other IDs.
-	v.Objects(types, keepGoing, func(typ int, n store.ObjectID) {
+	scanErr := v.Objects(types, pause, func(typ int, n store.ObjectID) {
 		_, id := v.ObjectName(n)
-		if id != r.Query && spend(len(id)/bytesPerVersion) {
+		if id != r.Query && spend(len(id)/bytesPerVersion) == nil {
 			matches.consider(tuple.Object{Type: names[typ], ID: id})
 		}
 	})
-	if err != nil {
+	err = cmp.Or(err, scanErr)
+	out.IsTruncated = errors.Is(err, errTruncated)
+	if err != nil && !out.IsTruncated {
 		return nil, contextError(err)
 	}
 	for _, m := range matches.best {
@@ -107,13 +109,20 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	return out, nil
 }
 
-// isNamed reports whether o is the object or the subject of a stored tuple.
-func isNamed(v store.View, o tuple.Object, keepGoing func() bool) (found bool) {
+// errTruncated ends a completion that has read too many versions.
+var errTruncated = errors.New("the completion has read too many versions")
+
+// isNamed reports whether o is known to be the object or the subject of a stored tuple. The caller learns from
+// pause whether the search was interrupted.
+func isNamed(v store.View, o tuple.Object, pause func() error) (found bool) {
 	for _, f := range []tuple.Filter{{Type: o.Type, ID: o.ID}, {SubjectType: o.Type, SubjectID: o.ID}} {
-		v.Scan(f, nil, keepGoing, func(tuple.Tuple) bool {
+		err := v.Scan(f, nil, pause, func(tuple.Tuple) bool {
 			found = true
 			return false
 		})
+		if found || err != nil {
+			break
+		}
 	}
 	return found
 }

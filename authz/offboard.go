@@ -216,29 +216,26 @@ func (ev *Evaluator) offboardedTuples(ctx context.Context, subject tuple.Subject
 	var stopErr error
 	size, managed := 0, managersOf(ev.view)
 	filter := tuple.Filter{SubjectType: subject.Type, SubjectID: subject.ID, SubjectRelation: cmp.Or(subject.Relation, tuple.Plain)}
-	keepScanning := func() bool {
-		stopErr = cmp.Or(stopErr, ev.task.yield(ctx))
-		return stopErr == nil
-	}
-	ev.view.Scan(filter, nil, keepScanning, func(t tuple.Tuple) bool {
+	pause := ev.task.pauser(ctx)
+	err := ev.view.Scan(filter, nil, pause, func(t tuple.Tuple) bool {
 		if _, sync := managed.of(&Update{Op: Delete, Tuple: t}); sync != "" {
 			o.Kept = append(o.Kept, KeptTuple{t, fmt.Sprintf("the sync %q manages it, so remove it from the database", sync)})
 		} else {
 			tuples = append(tuples, t)
 		}
 		size += offboardedTupleBytes + 2*t.Size()
-		stopErr = lease.Raise(int64(size))
+		stopErr = cmp.Or(lease.Raise(int64(size)), pause())
 		if len(tuples)+len(o.Kept) > maxOffboardedTuples {
 			stopErr = &Error{Reason: apierr.TooMany, Field: "subject", Value: subject.String(),
 				Message: fmt.Sprintf("the subject has more than %d tuples", maxOffboardedTuples), Fix: "first delete its largest relations by filter"}
 		}
-		return keepScanning()
+		return stopErr == nil
 	})
-	if stopErr != nil {
-		return nil, contextError(stopErr)
+	if err := cmp.Or(err, stopErr); err != nil {
+		return nil, contextError(err)
 	}
 	// The order of a scan may differ between nodes, but the plan must not.
-	err := pace.Run(ev.task.pauser(ctx), func(pacer *pace.Pacer) error {
+	err = pace.Run(ev.task.pauser(ctx), func(pacer *pace.Pacer) error {
 		slices.SortFunc(tuples, func(a, b tuple.Tuple) int {
 			pacer.Step(1)
 			return cmp.Or(strings.Compare(a.Object.Type, b.Object.Type), strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Relation, b.Relation))

@@ -87,11 +87,8 @@ func (c *schemaChange) require(cmd *store.Command, since uint64) {
 func (c *schemaChange) eachOrphan(ctx context.Context, t *task, v store.View, yield func(int, store.TupleVersion, *graph.StoredContextError) bool) error {
 	checked := map[store.CaveatRef]*graph.StoredContextError{}
 	var pauseErr error
-	shouldContinue := func() bool {
-		pauseErr = t.Pause(ctx)
-		return pauseErr == nil
-	}
-	v.ScanShapes(c.shapes, shouldContinue, func(i int, f store.TupleVersion) bool {
+	pause := func() error { return t.Pause(ctx) }
+	err := v.ScanShapes(c.shapes, pause, func(i int, f store.TupleVersion) bool {
 		if c.caveats[i] == nil {
 			return yield(i, f, nil)
 		}
@@ -100,7 +97,7 @@ func (c *schemaChange) eachOrphan(ctx context.Context, t *task, v store.View, yi
 			if len(checked) == maxCheckedContexts {
 				clear(checked)
 			}
-			if !shouldContinue() {
+			if pauseErr = pause(); pauseErr != nil {
 				return false
 			}
 			_, stored := v.Caveat(f.Caveat)
@@ -109,8 +106,8 @@ func (c *schemaChange) eachOrphan(ctx context.Context, t *task, v store.View, yi
 		}
 		return problem == nil || yield(i, f, problem)
 	})
-	if pauseErr != nil {
-		return contextError(pauseErr)
+	if err := cmp.Or(err, pauseErr); err != nil {
+		return contextError(err)
 	}
 	return nil
 }

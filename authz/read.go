@@ -3,6 +3,7 @@ package authz
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/pemba-authz/pemba/audit"
@@ -142,16 +143,12 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 	}
 	remaining := r.limit
 	stopped := false
-	var pauseErr error
-	canContinue := func() bool {
-		pauseErr = r.task.Pause(ctx)
-		return pauseErr == nil
-	}
+	pause := func() error { return r.task.Pause(ctx) }
 	scan := r.selection.scan
 	if r.isByAge {
 		scan = store.View.ScanByAge
 	}
-	found := scan(r.page.view, r.filter, after, canContinue, func(t tuple.Tuple) bool {
+	err := scan(r.page.view, r.filter, after, pause, func(t tuple.Tuple) bool {
 		if !r.includeExpired && t.Expires != 0 && t.Expires <= r.page.now {
 			return true
 		}
@@ -166,12 +163,12 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 		return !stopped
 	})
 	switch {
-	case !found:
+	case errors.Is(err, store.ErrNoPosition):
 		return internal(fmt.Errorf("cursor of a read is behind %s, which its view does not have", r.last))
 	case stopped:
 		return nil
-	case pauseErr != nil:
-		return contextError(pauseErr)
+	case err != nil:
+		return contextError(err)
 	case ctx.Err() != nil:
 		return contextError(context.Cause(ctx))
 	}

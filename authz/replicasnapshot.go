@@ -156,7 +156,7 @@ func (rs *ReplicaStream) capture(types []string, schemaRevision uint64) (*replic
 	if err != nil {
 		return nil, err
 	}
-	capture.Yield = new(throttle.Throttle).Yield
+	capture.Pause = new(throttle.Throttle).Pause
 	v, err := data.View(rs.tenant.name.stored, capture.Revision())
 	if err != nil {
 		return nil, err

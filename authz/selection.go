@@ -116,24 +116,27 @@ func (s Selection) scans(f tuple.Filter) iter.Seq[tuple.Filter] {
 }
 
 // scan is like store.View.Scan for the tuples that f and the normalized selection s select. It also calls
-// keepGoing between two scans of the store.
-func (s Selection) scan(v store.View, f tuple.Filter, after *tuple.Key, keepGoing func() bool, yield func(tuple.Tuple) bool) (found bool) {
-	isRunning := true
+// pause between two scans of the store.
+func (s Selection) scan(v store.View, f tuple.Filter, after *tuple.Key, pause func() error, yield func(tuple.Tuple) bool) error {
 	for part := range s.scans(f) {
 		if after != nil && !part.Matches(tuple.Tuple{Object: after.Object, Relation: after.Relation, Subject: after.Subject}) {
 			continue
 		}
-		found = v.Scan(part, after, func() bool {
-			isRunning = keepGoing()
-			return isRunning
-		}, func(t tuple.Tuple) bool {
-			isRunning = !s.matches(&t) || yield(t)
-			return isRunning
+		wantsMore := true
+		err := v.Scan(part, after, pause, func(t tuple.Tuple) bool {
+			wantsMore = !s.matches(&t) || yield(t)
+			return wantsMore
 		})
+		if err != nil || !wantsMore {
+			return err
+		}
 		after = nil
-		if !found || !isRunning || !keepGoing() {
-			break
+		if err := pause(); err != nil {
+			return err
 		}
 	}
-	return found
+	if after != nil {
+		return store.ErrNoPosition
+	}
+	return nil
 }

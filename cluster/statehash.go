@@ -102,7 +102,7 @@ func (vf *verifier) hashCapture(ctx context.Context, c *store.Capture) (StateHas
 	case <-ctx.Done():
 		return StateHash{}, context.Cause(ctx)
 	}
-	c.Yield = new(throttle.Throttle).Yield
+	c.Pause = new(throttle.Throttle).Pause
 	sum, err := c.VerifiedHash(ctx)
 	return StateHash{Revision: c.Revision(), Sum: sum}, err
 }

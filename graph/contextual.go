@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -247,23 +248,21 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question
 
 // checkSingle returns an error unless the contextual tuples could be written to the single relations of v. Proofs
 // rely on that. scheduler may be nil.
-func checkSingle(ctx context.Context, v store.View, tuples []tuple.Tuple, scheduler Scheduler) (err error) {
+func checkSingle(ctx context.Context, v store.View, tuples []tuple.Tuple, scheduler Scheduler) error {
 	single := v.SingleRelations()
 	if len(single) == 0 {
 		return nil
 	}
-	keepGoing := func() bool {
-		if scheduler != nil {
-			err = scheduler.Pause(ctx)
-		}
-		return err == nil
+	pause := pace.Never
+	if scheduler != nil {
+		pause = func() error { return scheduler.Pause(ctx) }
 	}
 	isTaken := map[tuple.Key]bool{}
 	for i, t := range tuples {
 		if !single.Has(t.Object.Type, t.Relation) {
 			continue
 		}
-		_, hasRival := v.Rival(t, keepGoing)
+		hasRival, err := v.HasRival(t, pause)
 		if err != nil {
 			return err
 		}

@@ -147,11 +147,21 @@ func (l *objectList) fromTupleset(edge *reverseEdge, hops span) {
 		symbols := l.view.Symbols()
 		key := symbols.Shape(shape)
 		f := tuple.Filter{Type: symbols.Name(key.Type), Relation: symbols.Name(key.Relation)}
-		l.view.Scan(f, nil, func() bool { return l.rows.skip(store.ScanStep) && l.canContinue() }, func(t tuple.Tuple) bool {
+		pause := func() error {
+			l.rows.skip(store.ScanStep)
+			return l.rows.err
+		}
+		if !l.canContinue() {
+			return
+		}
+		err := l.view.Scan(f, nil, pause, func(t tuple.Tuple) bool {
 			if l.rows.chargeRead() {
 				l.addState(edge, l.view.FindObject(key.Type, t.Object.ID), origin{})
 			}
 			return l.canContinue()
 		})
+		if err != nil {
+			return
+		}
 	}
 }

@@ -224,13 +224,13 @@ func (r *pageReader) addRow(ctx context.Context, row *auditRow) error {
 
 // Written returns, for each tuple, the audit record of the change that wrote it; see audit.Trail.Written.
 func (l *Log) Written(
-	ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool,
+	ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, pause func() error,
 ) ([]*audit.Record, time.Time, error) {
 	if err := l.awaitAudited(ctx, revision); err != nil {
 		return nil, time.Time{}, err
 	}
-	search := audit.NewWriteSearch(tenant, incarnation, tuples, shouldContinue)
-	for until := revision; until > 0 && !search.IsOver() && shouldContinue(); {
+	search := audit.NewWriteSearch(tenant, incarnation, tuples, pause)
+	for until := revision; until > 0 && !search.IsOver() && pause() == nil; {
 		// The first row may be a gap that begins before until and ends after it.
 		rows, err := l.node.readAudit(ctx, `tenant = $1 AND revision > 0 AND after < $2 AND revision <= coalesce(
 			(SELECT min(revision) FROM pemba_log.audit_records WHERE tenant = $1 AND revision > 0 AND revision >= $2), $2)`,

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/pgtest"
@@ -242,7 +243,7 @@ func TestAudit_WhatCannotBeReplayedIsAGap(t *testing.T) {
 		}
 	}
 	for revision, want := range map[uint64][2]bool{2: {true, false}, 3: {false, false}, 5: {false, true}} {
-		found, _, err := l.Written(t.Context(), "shop", 1, revision, []tuple.Tuple{viewer("ann"), viewer("dan")}, func() bool { return true })
+		found, _, err := l.Written(t.Context(), "shop", 1, revision, []tuple.Tuple{viewer("ann"), viewer("dan")}, pace.Never)
 		if err != nil || [2]bool{found[0] != nil, found[1] != nil} != want {
 			t.Errorf("Written at revision %d returned %v and %v, want records for %v", revision, found, err, want)
 		}

@@ -3,6 +3,8 @@ package store
 import (
 	"crypto/sha256"
 	"encoding/binary"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // These tags distinguish the kinds of parts that Hash adds up.
@@ -24,12 +26,15 @@ const (
 // hashes of the same version, so a release may change what the hash covers.
 func (s *Store) Hash() (rev uint64, sum [32]byte) {
 	c := s.Capture()
-	return c.Revision(), c.hash(unpaced())
+	return c.Revision(), c.hash(pace.Unpaced())
 }
 
-// hash returns the digest of the captured state. The result is meaningless if pace has stopped.
-func (c *Capture) hash(pace *pacer) [32]byte {
-	h := hashSum{pace: pace}
+// stepsPerElement is the work of hashing or verifying one element, so that there is a pause about every 0.2 ms.
+const stepsPerElement = 4
+
+// hash returns the digest of the captured state.
+func (c *Capture) hash(pacer *pace.Pacer) [32]byte {
+	h := hashSum{pacer: pacer}
 	h.add(hashMeta, c.meta())
 	for _, ts := range c.tenants {
 		c.hashTenant(&h, ts)
@@ -42,7 +47,8 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 	h.add(hashTenant, ts.header())
 	tenant := appendString(nil, ts.info.Name)
 	view := View{g: ts.gen, rev: c.state.revision}
-	for ref := uint32(1); ref <= ts.versions && h.pace.step(); ref++ {
+	for ref := uint32(1); ref <= ts.versions; ref++ {
+		h.pacer.Step(stepsPerElement)
 		created, deleted, keep := c.lifetime(&ts, ref)
 		if !keep {
 			continue
@@ -56,13 +62,14 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		}
 		h.add(hashVersion, binary.AppendUvarint(b, deleted))
 	}
-	for i := 0; i < ts.timeline.seconds.n && h.pace.step(); i++ {
+	for i := 0; i < ts.timeline.seconds.n; i++ {
+		h.pacer.Step(stepsPerElement)
 		m := ts.timeline.seconds.at(i)
 		b := append(h.scratch(), tenant...)
 		b = binary.AppendUvarint(b, m.rev)
 		h.add(hashSecond, binary.AppendVarint(b, m.second))
 	}
-	for v := range ts.gen.records.retainedUnordered(ts.records, c.state.horizon, h.pace) {
+	for v := range ts.gen.records.retainedUnordered(ts.records, c.state.horizon, h.pacer) {
 		b := append(h.scratch(), tenant...)
 		b = appendString(b, v.key)
 		b = append(b, boolByte(v.isDeletion))
@@ -71,7 +78,8 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		h.add(hashRecord, binary.AppendUvarint(b, v.created))
 	}
 	for _, group := range ts.requests {
-		for i := 0; i < len(group) && h.pace.step(); i++ {
+		for i := 0; i < len(group); i++ {
+			h.pacer.Step(stepsPerElement)
 			q := *group[i]
 			// The wording of messages may change between releases, so it is not hashed.
 			q.outcome.Detail = ""
@@ -85,8 +93,8 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 type hashSum struct {
 	words [4]uint64
 	buf   []byte
-	// pace is the pacer of the loops that add parts.
-	pace *pacer
+	// pacer paces the loops that add parts.
+	pacer *pace.Pacer
 }
 
 // scratch returns an empty, reused buffer in which to build the next part.
@@ -96,11 +104,9 @@ func (h *hashSum) scratch() []byte { return h.buf[:0] }
 func (h *hashSum) add(kind byte, part []byte) {
 	part = append(part, kind)
 	h.buf = part
-	// Hashing this many bytes takes as long as a step of other work.
-	const bytesPerStep = 256
-	for range len(part) / bytesPerStep {
-		h.pace.step()
-	}
+	// Hashing this many bytes takes as long as one step.
+	const bytesPerStep = 64
+	h.pacer.Step(len(part) / bytesPerStep)
 	d := sha256.Sum256(part)
 	for i := range h.words {
 		h.words[i] += binary.LittleEndian.Uint64(d[8*i:])

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,8 @@ import (
 	"runtime"
 	"runtime/debug"
 	"sync/atomic"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // ErrDamaged is wrapped by the error of Capture.VerifiedHash if the state in memory contradicts itself.
@@ -15,10 +18,10 @@ var ErrDamaged = errors.New("the data in memory is damaged")
 
 // VerifiedHash verifies that everything that readers use to find the captured data agrees with that
 // data, and returns the hash of the data (see Store.Hash). It runs concurrently with the writer, calls
-// c.Yield regularly, and needs one bit of memory for each version of the largest tenant.
+// c.Pause regularly, and needs one bit of memory for each version of the largest tenant.
 //
-// The error is the cause of ctx, ErrDropped, or an error that wraps ErrDamaged. Damage causes neither
-// a panic nor an endless loop.
+// The error is that of c.Pause, the cause of ctx, ErrDropped, or an error that wraps ErrDamaged. Damage
+// causes neither a panic nor an endless loop.
 func (c *Capture) VerifiedHash(ctx context.Context) (sum [32]byte, err error) {
 	if c.IsDropped() {
 		return sum, ErrDropped
@@ -30,33 +33,30 @@ func (c *Capture) VerifiedHash(ctx context.Context) (sum [32]byte, err error) {
 			err = fmt.Errorf("%w: %v", ErrDamaged, r)
 		}
 	}()
-	pace := &pacer{ctx: ctx, yield: c.Yield}
-	// The verification comes first, because the hash relies on valid links and lengths.
-	damage := c.verifyIndexes(pace)
-	if damage == nil {
-		sum = c.hash(pace)
-	}
-	switch {
-	case pace.err != nil:
-		return sum, pace.err
-	case damage != nil:
-		return sum, fmt.Errorf("%w: %w", ErrDamaged, damage)
-	}
-	return sum, nil
+	pause := func() error { return cmp.Or(c.pause(), context.Cause(ctx)) }
+	err = pace.Run(pause, func(pacer *pace.Pacer) error {
+		// The verification comes first, because the hash relies on valid links and lengths.
+		if damage := c.verifyIndexes(pacer); damage != nil {
+			return fmt.Errorf("%w: %w", ErrDamaged, damage)
+		}
+		sum = c.hash(pacer)
+		return nil
+	})
+	return sum, err
 }
 
-// verifyIndexes returns the first contradiction between the captured data and its indexes. The result
-// is meaningless if pace has stopped. Errors name positions, because names and values may be secret.
-func (c *Capture) verifyIndexes(pace *pacer) error {
+// verifyIndexes returns the first contradiction between the captured data and its indexes. Errors name
+// positions, because names and values may be secret.
+func (c *Capture) verifyIndexes(pacer *pace.Pacer) error {
 	for _, ts := range c.tenants {
 		found := c.state.tenant(ts.info.Name)
 		if found == nil || found.info != ts.info {
 			return fmt.Errorf("the tenant of revision %d is not found by its name", ts.info.Incarnation)
 		}
-		if err := ts.gen.syms.verify(pace); err != nil {
+		if err := ts.gen.syms.verify(pacer); err != nil {
 			return err
 		}
-		x := indexCheck{capture: c, captured: ts, pace: pace}
+		x := indexCheck{capture: c, captured: ts, pacer: pacer}
 		if err := x.run(); err != nil {
 			return fmt.Errorf("tenant %q: %w", ts.info.Name, err)
 		}
@@ -69,23 +69,19 @@ func (c *Capture) verifyIndexes(pace *pacer) error {
 func hasValidLength[T string | []byte](s T) bool { return uint(len(s)) <= MaxCommandBytes }
 
 // verify checks that y and the shared tables agree on the number of each of y's names and shapes.
-func (y *Symbols) verify(pace *pacer) error {
+func (y *Symbols) verify(pacer *pace.Pacer) error {
 	// Copy the maps, because a step may sleep.
 	y.mu.RLock()
 	names, shapes := maps.Clone(y.names), maps.Clone(y.shapes)
 	y.mu.RUnlock()
 	for name, id := range names {
-		if !pace.step() {
-			return nil
-		}
+		pacer.Step(stepsPerElement)
 		if !hasValidLength(name) || y.Name(id) != name || y.Lookup(name) != id || y.allNames.number(name) != uint32(id) {
 			return fmt.Errorf("symbol %d is not found by its name", id)
 		}
 	}
 	for shape, id := range shapes {
-		if !pace.step() {
-			return nil
-		}
+		pacer.Step(stepsPerElement)
 		if y.Shape(id) != shape || y.LookupShape(shape) != id || y.allShapes.number(shape) != uint32(id) {
 			return fmt.Errorf("shape %d is not found by its names", id)
 		}
@@ -99,7 +95,7 @@ func (y *Symbols) verify(pace *pacer) error {
 type indexCheck struct {
 	capture *Capture
 	captured
-	pace *pacer
+	pacer *pace.Pacer
 }
 
 func (x *indexCheck) run() error {
@@ -148,7 +144,8 @@ func (t *table) hasFreeSlot() bool {
 
 // checkObjects checks that the object index finds each object by its name.
 func (x *indexCheck) checkObjects() error {
-	for obj := ObjectID(1); obj <= ObjectID(x.objects) && x.pace.step(); obj++ {
+	for obj := ObjectID(1); obj <= ObjectID(x.objects); obj++ {
+		x.pacer.Step(stepsPerElement)
 		if got := x.gen.lookupObject(x.gen.objectName(obj)); got != obj {
 			return fmt.Errorf("the name of object %d leads to object %d", obj, got)
 		}
@@ -160,7 +157,8 @@ func (x *indexCheck) checkObjects() error {
 // A version can be only once in a row, and only in its own two rows, so none is missing then.
 func (x *indexCheck) checkRows() error {
 	total := 0
-	for obj := ObjectID(1); obj <= ObjectID(x.objects) && x.pace.step(); obj++ {
+	for obj := ObjectID(1); obj <= ObjectID(x.objects); obj++ {
+		x.pacer.Step(stepsPerElement)
 		n, err := x.checkRowsOf(obj)
 		if err != nil {
 			return fmt.Errorf("object %d: %w", obj, err)
@@ -208,7 +206,8 @@ func (x *indexCheck) checkRow(obj ObjectID, p *page, key rowKey, value uint64) (
 	g := x.gen
 	row := g.postings(p, value)
 	last := uint32(0)
-	for i := int32(0); i < row.n && x.pace.step(); i++ {
+	for i := int32(0); i < row.n; i++ {
+		x.pacer.Step(stepsPerElement)
 		y := row.at(i)
 		if y.ref() <= last || y.ref() > g.versions.len() {
 			return 0, fmt.Errorf("tuple version %d follows %d in row %d", y.ref(), last, key)
@@ -253,7 +252,8 @@ func (x *indexCheck) checkChains() error {
 	g := x.gen
 	// reached holds the versions that a newer version links to. All others must be the newest of their tuple.
 	reached := newRefSet(x.versions)
-	for ref := x.versions; ref > 0 && x.pace.step(); ref-- {
+	for ref := x.versions; ref > 0; ref-- {
+		x.pacer.Step(stepsPerElement)
 		ver := g.versions.at(ref)
 		if !reached.has(ref) && x.newestCaptured(ver) != ref {
 			return fmt.Errorf("tuple version %d is not found by its key", ref)
@@ -286,7 +286,8 @@ func (x *indexCheck) newestCaptured(ver *storedVersion) uint32 {
 // firstCaptured follows a chain of versions from ref, and returns the first one that is at most limit.
 // It returns 0 if there is none, or if a link does not lead to an older version.
 func (x *indexCheck) firstCaptured(ref, limit uint32, olderOf func(uint32) uint32) uint32 {
-	for ref > limit && x.pace.step() {
+	for ref > limit {
+		x.pacer.Step(stepsPerElement)
 		older := olderOf(ref)
 		if older >= ref {
 			return 0
@@ -306,7 +307,8 @@ func (x *indexCheck) checkChanges() error {
 	}
 	var live int64
 	deletions := 0
-	for ref := uint32(1); ref <= x.versions && x.pace.step(); ref++ {
+	for ref := uint32(1); ref <= x.versions; ref++ {
+		x.pacer.Step(stepsPerElement)
 		created, deleted, keep := x.capture.lifetime(&x.captured, ref)
 		switch {
 		case !keep:
@@ -332,7 +334,8 @@ func (x *indexCheck) checkChanges() error {
 func (x *indexCheck) checkDeletions(want int) error {
 	g, st := x.gen, x.capture.state
 	got := 0
-	for after, more := st.horizon, true; more && x.pace.step(); {
+	for after, more := st.horizon, true; more; {
+		x.pacer.Step(stepsPerElement)
 		var batch []revChanges
 		var ok bool
 		batch, more, ok = g.changesBetween(after, st.revision, maxChangesRead)
@@ -346,9 +349,10 @@ func (x *indexCheck) checkDeletions(want int) error {
 			}
 			after = rc.rev
 			for _, c := range rc.changes {
-				if c.kind != changeDelete || !x.pace.step() {
+				if c.kind != changeDelete {
 					continue
 				}
+				x.pacer.Step(stepsPerElement)
 				if g.deleted(g.versions.at(c.ref)) != c.rev {
 					return fmt.Errorf("the change log disagrees with tuple version %d", c.ref)
 				}
@@ -368,7 +372,8 @@ func (x *indexCheck) checkRecords() error {
 	records := &x.gen.records
 	olderOf := func(ref uint32) uint32 { return records.versions.at(ref).older }
 	reached := newRefSet(x.records)
-	for ref := x.records; ref > 0 && x.pace.step(); ref-- {
+	for ref := x.records; ref > 0; ref-- {
+		x.pacer.Step(stepsPerElement)
 		v := records.versions.at(ref)
 		if !hasValidLength(v.key) || !hasValidLength(v.value) || v.created > x.capture.state.revision || v.older >= ref {
 			return fmt.Errorf("record version %d is not valid", ref)
@@ -390,7 +395,8 @@ func (x *indexCheck) checkRecords() error {
 // checkRequests checks that the stored outcomes of requests can be hashed.
 func (x *indexCheck) checkRequests() error {
 	for _, group := range x.requests {
-		for i := 0; i < len(group) && x.pace.step(); i++ {
+		for i := 0; i < len(group); i++ {
+			x.pacer.Step(stepsPerElement)
 			if !hasValidLength(group[i].key.actor) || !hasValidLength(group[i].key.id) {
 				return errors.New("the key of a request is too long")
 			}

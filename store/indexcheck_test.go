@@ -159,7 +159,10 @@ func TestVerifiedHash_IgnoresTheWriter(t *testing.T) {
 		_, want := s.Hash()
 		// One hash is interleaved with the writer at every pause, and the other runs in parallel with it.
 		interleaved, parallel := s.Capture(), s.Capture()
-		interleaved.Yield = change
+		interleaved.Pause = func() error {
+			change()
+			return nil
+		}
 		check := func(c *Capture) {
 			if got, err := c.VerifiedHash(t.Context()); err != nil || got != want {
 				t.Errorf("got the hash %x and the error %v at revision %d, want the hash %x", got, err, c.Revision(), want)
@@ -184,9 +187,10 @@ func TestVerifiedHash_StopsWithItsContext(t *testing.T) {
 	c := indexedStore(t, maxListed).Capture()
 	ctx, cancel := context.WithCancel(t.Context())
 	pauses := 0
-	c.Yield = func() {
+	c.Pause = func() error {
 		pauses++
 		cancel()
+		return nil
 	}
 	if _, err := c.VerifiedHash(ctx); !errors.Is(err, context.Canceled) || pauses != 1 {
 		t.Errorf("got the error %v after %d pauses, want context.Canceled after 1", err, pauses)

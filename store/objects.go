@@ -10,8 +10,8 @@ import (
 // tuple in v, including expired tuples. It reports each object once, in the order of the tuples,
 // together with the index of its type in types. It does not report wildcards.
 //
-// Objects calls keepGoing after every ScanStep tuple versions, and stops if it returns false.
-func (v View) Objects(types []Sym, keepGoing func() bool, yield func(typ int, obj ObjectID)) {
+// pause and the error are as for Scan.
+func (v View) Objects(types []Sym, pause func() error, yield func(typ int, obj ObjectID)) error {
 	// For each ShapeID, sides holds the indexes in types of the object type and the subject type. An
 	// index is -1 if that side is not wanted.
 	var sides [][2]int
@@ -28,8 +28,8 @@ func (v View) Objects(types []Sym, keepGoing func() bool, yield func(typ int, ob
 	// seen is a bit set of the objects that have been reported.
 	seen := make([]uint64, v.g.objects.len()/64+1)
 	for ref := uint32(1); ref <= v.limit; ref++ {
-		if ref%ScanStep == 0 && !keepGoing() {
-			return
+		if err := pauseAt(ref, pause); err != nil {
+			return err
 		}
 		ver := v.g.versions.at(ref)
 		if int(ver.shape) >= len(sides) || v.g.hasEndedBy(ver, v.rev) {
@@ -42,4 +42,5 @@ func (v View) Objects(types []Sym, keepGoing func() bool, yield func(typ int, ob
 			}
 		}
 	}
+	return nil
 }

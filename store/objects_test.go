@@ -5,6 +5,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -29,7 +30,7 @@ func TestObjects_AgreeWithTheTuples(t *testing.T) {
 				for typ := range types {
 					syms = append(syms, v.Symbols().Lookup(typ))
 				}
-				v.Objects(syms, func() bool { return true }, func(typ int, n ObjectID) {
+				_ = v.Objects(syms, pace.Never, func(typ int, n ObjectID) {
 					sym, id := v.ObjectName(n)
 					if sym != syms[typ] {
 						t.Errorf("the type of %s is %d, want %d", id, sym, syms[typ])

@@ -6,6 +6,8 @@ import (
 	"iter"
 	"slices"
 	"strings"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // A recordVersion is one version of a record. A record is a value that a tenant stores under a key,
@@ -116,7 +118,7 @@ func (r *records) lastChange(key string) uint64 {
 // retained returns the record versions that a snapshot must contain, ordered by key and revision. See
 // retainedUnordered.
 func (r *records) retained(last uint32, horizon uint64) []*recordVersion {
-	return slices.SortedFunc(r.retainedUnordered(last, horizon, unpaced()), func(a, b *recordVersion) int {
+	return slices.SortedFunc(r.retainedUnordered(last, horizon, pace.Unpaced()), func(a, b *recordVersion) int {
 		return cmp.Or(strings.Compare(a.key, b.key), cmp.Compare(a.created, b.created))
 	})
 }
@@ -125,11 +127,12 @@ func (r *records) retained(last uint32, horizon uint64) []*recordVersion {
 // horizon can see, and the deletions above the horizon. If one revision changed a key several times, only
 // its last change is included. last must be the newest version at the end of a revision. Later versions
 // and the index are not read, so the result does not depend on what the writer has added since.
-func (r *records) retainedUnordered(last uint32, horizon uint64, pace *pacer) iter.Seq[*recordVersion] {
+func (r *records) retainedUnordered(last uint32, horizon uint64, pacer *pace.Pacer) iter.Seq[*recordVersion] {
 	return func(yield func(*recordVersion) bool) {
 		// hidden holds the versions that were superseded at or below the horizon, or within their own revision.
 		hidden := newRefSet(last)
-		for ref := last; ref > 0 && pace.step(); ref-- {
+		for ref := last; ref > 0; ref-- {
+			pacer.Step(stepsPerElement)
 			v := r.versions.at(ref)
 			if v.older != 0 && (v.created <= horizon || v.created == r.versions.at(v.older).created) {
 				hidden.add(v.older)

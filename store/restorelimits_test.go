@@ -6,13 +6,15 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // unpacked writes payload as a section, and reads and unpacks it again.
 func unpacked(t *testing.T, kind sectionKind, payload []byte) *section {
 	t.Helper()
 	var file bytes.Buffer
-	writer := newSectionWriter(&file, nil)
+	writer := newSectionWriter(&file, pace.Never)
 	writer.section(kind, payload)
 	if err := writer.flush(); err != nil {
 		t.Fatal(err)

@@ -2,9 +2,11 @@ package store
 
 import (
 	"cmp"
+	"errors"
 	"iter"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -19,46 +21,51 @@ import (
 //
 // The order is the same on every node and does not depend on restarts or compactions.
 func (v View) Tuples(f tuple.Filter) iter.Seq[tuple.Tuple] {
-	return func(yield func(tuple.Tuple) bool) { v.scan(f, 0, &scanSink{yield: yield}) }
+	return func(yield func(tuple.Tuple) bool) { _ = v.scan(f, 0, pace.Never, yield) }
 }
+
+// ErrNoPosition is returned by a scan that should resume after a tuple which the view does not show, or which
+// the filter does not match.
+var ErrNoPosition = errors.New("the scan cannot resume after this tuple")
 
 // Scan calls yield for the tuples that match f, in the order of Tuples, until yield returns false.
 //
-// If after is not nil, the scan resumes after the tuple with the given key, without reading the earlier
-// tuples. If v does not show that tuple or f does not match it, Scan does nothing and returns false.
+// If after is not nil, the scan resumes after the tuple with the given key, without reading the earlier tuples.
 //
-// If keepGoing is not nil, Scan calls it after every ScanStep tuple versions, whether or not they
-// match, and stops if it returns false.
-func (v View) Scan(f tuple.Filter, after *tuple.Key, keepGoing func() bool, yield func(tuple.Tuple) bool) (ok bool) {
-	ref, ok := v.startOf(f, after)
-	if ok {
-		v.scan(f, ref, &scanSink{yield: yield, keepGoing: keepGoing})
+// Scan calls pause after every ScanStep tuple versions, whether or not they match. The error is the first one
+// of pause, or ErrNoPosition.
+func (v View) Scan(f tuple.Filter, after *tuple.Key, pause func() error, yield func(tuple.Tuple) bool) error {
+	ref, err := v.startOf(f, after)
+	if err != nil {
+		return err
 	}
-	return ok
+	return v.scan(f, ref, pause, yield)
 }
 
-// startOf returns the reference of the version after which a scan resumes, or 0 if after is nil. ok is false
-// if v does not show that tuple or f does not match it.
-func (v View) startOf(f tuple.Filter, after *tuple.Key) (ref uint32, ok bool) {
+// startOf returns the reference of the version after which a scan resumes, or 0 if after is nil. The error
+// is ErrNoPosition.
+func (v View) startOf(f tuple.Filter, after *tuple.Key) (uint32, error) {
 	if after == nil {
-		return 0, true
+		return 0, nil
 	}
-	ref = v.position(f, *after)
-	return ref, ref != 0
+	ref := v.position(f, *after)
+	if ref == 0 {
+		return 0, ErrNoPosition
+	}
+	return ref, nil
 }
 
-// ScanStep is the number of tuple versions that Scan reads between two calls of keepGoing. Reading
-// them takes some microseconds.
+// ScanStep is the number of tuple versions that a scan reads between two pauses. Reading them takes some
+// microseconds.
 const ScanStep = 4096
 
-// scanSink receives the tuples of a scan.
-type scanSink struct {
-	yield func(tuple.Tuple) bool
-	// keepGoing may be nil, in which case only yield can stop the scan.
-	keepGoing func() bool
+// pauseAt pauses if a scan of all versions has reached the end of a step.
+func pauseAt(ref uint32, pause func() error) error {
+	if ref%ScanStep != 0 {
+		return nil
+	}
+	return pause()
 }
-
-func (s *scanSink) shouldContinue() bool { return s.keepGoing == nil || s.keepGoing() }
 
 // position returns the reference of the version that v shows of the tuple with the key k. It returns
 // 0 if v does not show the tuple or f does not match it.
@@ -85,15 +92,13 @@ func (v View) Stored(k tuple.Key) (t tuple.Tuple, ok bool) {
 	return v.Tuple(v.g.value(v.g.versions.at(ref))), true
 }
 
-// scan sends the tuples that match f to the sink. It resumes after the tuple version with the
+// scan yields the tuples that match f. It resumes after the tuple version with the
 // reference after, or starts at the beginning if after is 0.
-func (v View) scan(f tuple.Filter, after uint32, sink *scanSink) {
-	obj, dir, hasRows := v.rowOwner(f)
-	if hasRows {
-		v.scanRows(obj, dir, f, after, sink)
-	} else {
-		v.scanAll(f, after, sink)
+func (v View) scan(f tuple.Filter, after uint32, pause func() error, yield func(tuple.Tuple) bool) error {
+	if obj, dir, hasRows := v.rowOwner(f); hasRows {
+		return v.scanRows(obj, dir, f, after, pause, yield)
 	}
+	return v.scanAll(f, after, pause, yield)
 }
 
 // rowOwner returns the object whose rows in the direction dir have all tuples that match f. ok is false if f
@@ -111,47 +116,36 @@ func (v View) rowOwner(f tuple.Filter) (obj ObjectID, dir direction, ok bool) {
 
 // scanRows scans obj's rows in the direction dir, ordered by the names in their shapes. This order is
 // independent of the memory layout, and it lets a scan resume at a row without reading earlier rows.
-func (v View) scanRows(obj ObjectID, dir direction, f tuple.Filter, after uint32, sink *scanSink) {
+func (v View) scanRows(obj ObjectID, dir direction, f tuple.Filter, after uint32, pause func() error, yield func(tuple.Tuple) bool) error {
 	shapes := v.rowShapes(obj, dir, f)
 	if after != 0 {
-		shape := v.g.versions.at(after).shape
-		i := slices.Index(shapes, shape)
+		shapes = shapes[slices.Index(shapes, v.g.versions.at(after).shape):]
+	}
+	passed := 0
+	for i, shape := range shapes {
 		it := v.iter(obj, keyOf(shape, dir))
-		// Rows are read backwards, so cutting the row off at the version after resumes the scan there.
-		it.row.n = it.row.indexOf(after)
-		if !v.yieldRow(it, f, sink) {
-			return
+		if i == 0 && after != 0 {
+			// Rows are read backwards, so cutting the row off at the version after resumes the scan there.
+			it.row.n = it.row.indexOf(after)
 		}
-		shapes = shapes[i+1:]
-	}
-	for _, id := range shapes {
-		if !v.yieldRow(v.iter(obj, keyOf(id, dir)), f, sink) {
-			return
-		}
-	}
-}
-
-// yieldRow sends the iterator's tuples that match f to the sink, and reports whether the scan should
-// continue with the next row.
-func (v View) yieldRow(it Iter, f tuple.Filter, sink *scanSink) bool {
-	for passed := 0; ; {
-		found, more := it.NextWithin(ScanStep)
-		passed += 1 + it.Skipped()
-		if passed >= ScanStep {
-			passed = 0
-			if !sink.shouldContinue() {
-				return false
+		for found, more := false, true; more; {
+			found, more = it.NextWithin(ScanStep)
+			passed += 1 + it.Skipped()
+			if passed >= ScanStep {
+				passed = 0
+				if err := pause(); err != nil {
+					return err
+				}
+			}
+			if !found {
+				continue
+			}
+			if t := v.Tuple(it.Version()); f.Matches(t) && !yield(t) {
+				return nil
 			}
 		}
-		switch {
-		case found:
-			if t := v.Tuple(it.Version()); f.Matches(t) && !sink.yield(t) {
-				return false
-			}
-		case !more:
-			return true
-		}
 	}
+	return nil
 }
 
 // rowShapes returns the shapes that match f and for which obj has a row in the direction dir,
@@ -169,7 +163,7 @@ func (v View) rowShapes(obj ObjectID, dir direction, f tuple.Filter) []ShapeID {
 
 // scanAll scans all tuple versions of the tenant in the order of their creation. Compactions and
 // snapshots preserve this order.
-func (v View) scanAll(f tuple.Filter, after uint32, sink *scanSink) {
+func (v View) scanAll(f tuple.Filter, after uint32, pause func() error, yield func(tuple.Tuple) bool) error {
 	// wanted tells for each ShapeID whether f matches the shape. It stays nil if f matches everything.
 	var wanted []bool
 	if f != (tuple.Filter{}) {
@@ -181,8 +175,8 @@ func (v View) scanAll(f tuple.Filter, after uint32, sink *scanSink) {
 	}
 	hasIDs := f.ID != "" || f.IDPrefix != "" || f.SubjectID != ""
 	for ref := after + 1; ref <= v.limit; ref++ {
-		if ref%ScanStep == 0 && !sink.shouldContinue() {
-			return
+		if err := pauseAt(ref, pause); err != nil {
+			return err
 		}
 		ver := v.g.versions.at(ref)
 		if wanted != nil && (int(ver.shape) >= len(wanted) || !wanted[ver.shape]) {
@@ -191,19 +185,20 @@ func (v View) scanAll(f tuple.Filter, after uint32, sink *scanSink) {
 		if v.g.hasEndedBy(ver, v.rev) {
 			continue
 		}
-		if t := v.Tuple(v.g.value(ver)); (!hasIDs || f.Matches(t)) && !sink.yield(t) {
-			return
+		if t := v.Tuple(v.g.value(ver)); (!hasIDs || f.Matches(t)) && !yield(t) {
+			break
 		}
 	}
+	return nil
 }
 
 // ScanShapes calls yield for each tuple that one of shapes selects, oldest first and including expired
 // tuples. It passes the index of the first shape that selects the tuple. Callers use it to list the
 // tuples that prevent a schema change.
 //
-// ScanShapes reads all tuple versions, unless the counters show that no tuple is selected. It calls
-// keepGoing after every ScanStep versions, and stops if keepGoing or yield returns false.
-func (v View) ScanShapes(shapes []EmptyShape, keepGoing func() bool, yield func(shape int, f TupleVersion) bool) {
+// ScanShapes reads all tuple versions, unless the counters show that no tuple is selected. It stops if
+// yield returns false. pause and the error are as for Scan.
+func (v View) ScanShapes(shapes []EmptyShape, pause func() error, yield func(shape int, f TupleVersion) bool) error {
 	classes := make([]class, len(shapes))
 	// wanted lists, for each ShapeID, the indexes of the classes with that shape that may have tuples.
 	var wanted [][]int
@@ -217,8 +212,8 @@ func (v View) ScanShapes(shapes []EmptyShape, keepGoing func() bool, yield func(
 		}
 	}
 	for ref := uint32(1); wanted != nil && ref <= v.limit; ref++ {
-		if ref%ScanStep == 0 && !keepGoing() {
-			return
+		if err := pauseAt(ref, pause); err != nil {
+			return err
 		}
 		ver := v.g.versions.at(ref)
 		if int(ver.shape) >= len(wanted) || wanted[ver.shape] == nil || v.g.hasEndedBy(ver, v.rev) {
@@ -227,7 +222,8 @@ func (v View) ScanShapes(shapes []EmptyShape, keepGoing func() bool, yield func(
 		traits := v.g.traitsOf(ver)
 		match := slices.IndexFunc(wanted[ver.shape], func(i int) bool { return classes[i].contains(traits) })
 		if match >= 0 && !yield(wanted[ver.shape][match], v.g.value(ver)) {
-			return
+			break
 		}
 	}
+	return nil
 }

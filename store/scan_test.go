@@ -1,11 +1,13 @@
 package store
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -53,11 +55,11 @@ func (h *history) pages(t *testing.T, rev uint64, f tuple.Filter) (out []tuple.T
 			after = &last
 		}
 		before, maxCount := len(out), 1+h.r.IntN(5)
-		ok := v.Scan(f, after, nil, func(tp tuple.Tuple) bool {
+		err := v.Scan(f, after, pace.Never, func(tp tuple.Tuple) bool {
 			out = append(out, tp)
 			return len(out) < before+maxCount
 		})
-		if !ok {
+		if err != nil {
 			t.Fatalf("%s is not found at revision %d", after, rev)
 		}
 		if len(out) == before {
@@ -110,7 +112,7 @@ func TestScan_ReportsATupleThatIsNotThere(t *testing.T) {
 	} {
 		v := harness.Must(s.View("default", c.rev))
 		key, yielded := parse(t, c.key).Key(), 0
-		ok := v.Scan(c.f, &key, nil, func(tuple.Tuple) bool { yielded++; return true })
+		ok := !errors.Is(v.Scan(c.f, &key, pace.Never, func(tuple.Tuple) bool { yielded++; return true }), ErrNoPosition)
 		if ok != c.ok {
 			t.Errorf("Scan after %s with filter %+v at %d = %v, want %v", c.key, c.f, c.rev, ok, c.ok)
 		}
@@ -140,7 +142,7 @@ func TestScanShapes_AgreesWithTheScan(t *testing.T) {
 					}
 				}
 				var got []tuple.Tuple
-				v.ScanShapes([]EmptyShape{e}, func() bool { return true }, func(_ int, f TupleVersion) bool {
+				_ = v.ScanShapes([]EmptyShape{e}, pace.Never, func(_ int, f TupleVersion) bool {
 					got = append(got, v.Tuple(f))
 					return true
 				})
@@ -168,7 +170,7 @@ func TestScanByAge_PagesHaveTheOrderOfTheFullScan(t *testing.T) {
 					var after *tuple.Key
 					for isFull := true; isFull; {
 						end := len(got) + 1 + h.r.IntN(3)
-						v.ScanByAge(f, after, nil, func(next tuple.Tuple) bool {
+						_ = v.ScanByAge(f, after, pace.Never, func(next tuple.Tuple) bool {
 							got = append(got, next)
 							after = new(next.Key())
 							return len(got) < end

@@ -9,14 +9,14 @@ import (
 
 // ScanByAge works like Scan, but yields the oldest tuple first for every filter. If f names an object or a
 // subject, it merges the rows of that object, so each tuple costs time in proportion to the number of rows.
-func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, keepGoing func() bool, yield func(tuple.Tuple) bool) (ok bool) {
+func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, pause func() error, yield func(tuple.Tuple) bool) error {
 	obj, dir, hasRows := v.rowOwner(f)
 	if !hasRows {
-		return v.Scan(f, after, keepGoing, yield)
+		return v.Scan(f, after, pause, yield)
 	}
-	start, ok := v.startOf(f, after)
-	if !ok {
-		return false
+	start, err := v.startOf(f, after)
+	if err != nil {
+		return err
 	}
 	var rows []ascendingRow
 	for _, shape := range v.g.rowsOf(obj, dir, f) {
@@ -26,12 +26,11 @@ func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, keepGoing func() bool,
 			rows = append(rows, ascendingRow{row, int32(next)})
 		}
 	}
-	sink := scanSink{yield: yield, keepGoing: keepGoing}
 	for steps := 0; len(rows) > 0; steps += len(rows) {
 		if steps >= ScanStep {
 			steps = 0
-			if !sink.shouldContinue() {
-				break
+			if err := pause(); err != nil {
+				return err
 			}
 		}
 		oldest := 0
@@ -58,7 +57,7 @@ func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, keepGoing func() bool,
 			break
 		}
 	}
-	return true
+	return nil
 }
 
 // An ascendingRow reads the postings of a row from the oldest to the newest.

@@ -1,9 +1,13 @@
 package store
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"io"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -37,11 +41,41 @@ func TestScan_CanStopBetweenResults(t *testing.T) {
 		"everything": {},
 	} {
 		asked, yielded := 0, 0
-		if !v.Scan(f, nil, func() bool { asked++; return asked < 3 }, func(tuple.Tuple) bool { yielded++; return true }) {
-			t.Fatalf("%s: Scan returned false, want true", name)
+		pause := func() error {
+			asked++
+			if asked == 3 {
+				return context.Canceled
+			}
+			return nil
+		}
+		if err := v.Scan(f, nil, pause, func(tuple.Tuple) bool { yielded++; return true }); !errors.Is(err, context.Canceled) {
+			t.Fatalf("%s: got %v, want the error of the pause", name, err)
 		}
 		if asked != 3 || yielded != 0 {
-			t.Errorf("%s: got %d calls of keepGoing and %d tuples, want 3 and 0", name, asked, yielded)
+			t.Errorf("%s: got %d pauses and %d tuples, want 3 and 0", name, asked, yielded)
+		}
+	}
+}
+
+// No kind of scan returns as if it were complete after a pause has failed.
+func TestScan_InterruptedIsAnError(t *testing.T) {
+	s := churned(t, 40)
+	v := harness.Must(s.View("default", 0))
+	stop := func() error { return context.Canceled }
+	all := func(tuple.Tuple) bool { return true }
+	_, rivalErr := v.HasRival(parse(t, "doc:a#viewer@user:x"), stop)
+	_, singleErr := v.NotSingle(singleParent, 0, 1, stop)
+	capture := s.Capture()
+	capture.Pause = stop
+	_, writeErr := capture.WriteTo(io.Discard)
+	_, hashErr := capture.VerifiedHash(t.Context())
+	for name, err := range map[string]error{
+		"ScanByAge": v.ScanByAge(tuple.Filter{Type: "doc", ID: "a"}, nil, stop, all),
+		"Objects":   v.Objects(nil, stop, func(int, ObjectID) {}),
+		"HasRival":  rivalErr, "NotSingle": singleErr, "WriteTo": writeErr, "VerifiedHash": hashErr,
+	} {
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("%s: got %v, want the error of the pause", name, err)
 		}
 	}
 }
@@ -49,7 +83,6 @@ func TestScan_CanStopBetweenResults(t *testing.T) {
 func TestScan_AgreesWithTuples(t *testing.T) {
 	eachSeed(t, 50, func(t *testing.T, h *history) {
 		v := harness.Must(h.stores["plain"].View("default", 0))
-		always := func() bool { return true }
 		for _, f := range someFilters {
 			var want, got []tuple.Tuple
 			for x := range v.Tuples(f) {
@@ -63,7 +96,7 @@ func TestScan_AgreesWithTuples(t *testing.T) {
 					k := got[before-1].Key()
 					after = &k
 				}
-				if !v.Scan(f, after, always, func(x tuple.Tuple) bool { got = append(got, x); return false }) {
+				if v.Scan(f, after, pace.Never, func(x tuple.Tuple) bool { got = append(got, x); return false }) != nil {
 					t.Fatalf("%+v: %s is not found", f, got[before-1])
 				}
 				if len(got) == before {
@@ -74,8 +107,8 @@ func TestScan_AgreesWithTuples(t *testing.T) {
 				t.Fatalf("%+v: want %v, got %v", f, want, got)
 			}
 		}
-		if v.Scan(tuple.Filter{}, &tuple.Key{Relation: "none"}, always, func(tuple.Tuple) bool { return true }) {
-			t.Fatal("Scan after a missing tuple returned true, want false")
+		if err := v.Scan(tuple.Filter{}, &tuple.Key{Relation: "none"}, pace.Never, func(tuple.Tuple) bool { return true }); !errors.Is(err, ErrNoPosition) {
+			t.Fatalf("Scan after a missing tuple: got %v, want ErrNoPosition", err)
 		}
 	})
 }

@@ -3,10 +3,12 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"iter"
 	"slices"
 	"sort"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -123,7 +125,8 @@ func (g *generation) singleSince(single SingleRelations, since uint64) (violatio
 	g.scanCredit -= max(excess, 0)
 	g.steps += int(g.versions.len() - old)
 	newest := View{g: g, rev: newestRevision, limit: g.versions.len()}
-	for t := range newest.inSingle(single, old, func() bool { return true }) {
+	// A scan that never pauses has no error.
+	for t := range newest.inSingle(single, old, pace.Never) {
 		isAllowed := FitsSingle(t)
 		filter := rowFilter(t)
 		own := g.newestOf(t)
@@ -140,14 +143,15 @@ func (g *generation) singleSince(single SingleRelations, since uint64) (violatio
 	return "", true
 }
 
-// inSingle yields the tuples of the single relations whose references are above after, oldest first. It calls keepGoing
-// after every ScanStep versions, and stops if that returns false.
-func (v View) inSingle(single SingleRelations, after uint32, keepGoing func() bool) func(yield func(tuple.Tuple) bool) {
-	return func(yield func(tuple.Tuple) bool) {
+// inSingle yields the tuples of the single relations whose references are above after, oldest first. If pause fails,
+// the last pair has its error.
+func (v View) inSingle(single SingleRelations, after uint32, pause func() error) iter.Seq2[tuple.Tuple, error] {
+	return func(yield func(tuple.Tuple, error) bool) {
 		syms := v.g.syms
 		isSingle := map[ShapeID]bool{}
 		for ref := after + 1; ref <= v.limit; ref++ {
-			if ref%ScanStep == 0 && !keepGoing() {
+			if err := pauseAt(ref, pause); err != nil {
+				yield(tuple.Tuple{}, err)
 				return
 			}
 			ver := v.g.versions.at(ref)
@@ -157,20 +161,21 @@ func (v View) inSingle(single SingleRelations, after uint32, keepGoing func() bo
 				isWanted = single.Has(syms.Name(shape.Type), syms.Name(shape.Relation))
 				isSingle[ver.shape] = isWanted
 			}
-			if isWanted && !v.g.hasEndedBy(ver, v.rev) && !yield(v.Tuple(v.g.value(ver))) {
+			if isWanted && !v.g.hasEndedBy(ver, v.rev) && !yield(v.Tuple(v.g.value(ver)), nil) {
 				return
 			}
 		}
 	}
 }
 
-// Rival returns a tuple, expired or not, that has the object and the relation of t and another subject. keepGoing is as for Scan.
-func (v View) Rival(t tuple.Tuple, keepGoing func() bool) (rival tuple.Tuple, isFound bool) {
-	v.Scan(rowFilter(t), nil, keepGoing, func(stored tuple.Tuple) bool {
-		rival, isFound = stored, stored.Subject != t.Subject
-		return !isFound
+// HasRival reports whether a tuple, expired or not, has the object and the relation of t and another subject. pause and
+// the error are as for Scan.
+func (v View) HasRival(t tuple.Tuple, pause func() error) (hasRival bool, err error) {
+	err = v.Scan(rowFilter(t), nil, pause, func(stored tuple.Tuple) bool {
+		hasRival = stored.Subject != t.Subject
+		return !hasRival
 	})
-	return rival, isFound
+	return hasRival, err
 }
 
 // NotSingle returns up to limit tuples of v, expired or not, that keep the relations from being single. It looks only
@@ -183,19 +188,23 @@ func (v View) NotSingle(single SingleRelations, since uint64, limit int, pause f
 	if !ok || since < v.horizon {
 		after = 0
 	}
-	keepGoing := func() bool {
-		if err == nil {
-			err = pause()
+	for t, err := range v.inSingle(single, after, pause) {
+		if err != nil {
+			return nil, err
 		}
-		return err == nil
-	}
-	for t := range v.inSingle(single, after, keepGoing) {
-		if _, hasRival := v.Rival(t, keepGoing); hasRival || !FitsSingle(t) {
+		hasRival, err := v.HasRival(t, pause)
+		if err != nil {
+			return nil, err
+		}
+		if hasRival || !FitsSingle(t) {
 			found = append(found, t)
 		}
-		if len(found) == limit || !keepGoing() {
+		if len(found) == limit {
 			break
 		}
+		if err := pause(); err != nil {
+			return nil, err
+		}
 	}
-	return found, err
+	return found, nil
 }

@@ -22,8 +22,8 @@ const (
 // A versionEncoder encodes the tuple versions of one tenant for a snapshot, one section at a time.
 type versionEncoder struct {
 	g *generation
-	// yield is called regularly to let other goroutines run. See Capture.Yield.
-	yield func()
+	// out is the writer of the sections. It pauses the encoder.
+	out *sectionWriter
 	// numbers maps each ObjectID to the object's number in the snapshot, or to 0 if it has none yet.
 	numbers []uint32
 	// known is the number of objects that have been numbered so far.
@@ -88,14 +88,14 @@ func (x *index[K]) number(k K) uint64 {
 }
 
 // newVersionEncoder returns an encoder for tuple versions of g whose object IDs are at most n.
-func newVersionEncoder(g *generation, n uint32, yield func()) *versionEncoder {
-	return &versionEncoder{g: g, yield: yield, numbers: make([]uint32, n+1)}
+func newVersionEncoder(g *generation, n uint32, out *sectionWriter) *versionEncoder {
+	return &versionEncoder{g: g, out: out, numbers: make([]uint32, n+1)}
 }
 
-// step calls yield once in every versionsPerYield iterations of a loop. i is the loop's counter.
+// step pauses once in every versionsPerYield iterations of a loop. i is the loop's counter.
 func (e *versionEncoder) step(i int) {
 	if i%versionsPerYield == versionsPerYield-1 {
-		e.yield()
+		e.out.yield()
 	}
 }
 

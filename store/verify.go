@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
 // Verify checks that everything derived from tuple and record versions agrees
@@ -18,7 +20,7 @@ func (s *Store) Verify() error {
 	if err := validSecret(st.secret); err != nil || st.clusterID == "" && st.secret != nil {
 		return fmt.Errorf("verify: a secret of %d bytes in cluster %q", len(st.secret), st.clusterID)
 	}
-	if err := s.captureLocked().verifyIndexes(unpaced()); err != nil {
+	if err := s.captureLocked().verifyIndexes(pace.Unpaced()); err != nil {
 		return fmt.Errorf("verify: %w", err)
 	}
 	for _, ts := range st.sortedTenants() {

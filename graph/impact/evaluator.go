@@ -107,21 +107,25 @@ func (e *evaluator) settle(reads int) {
 	e.spend(reads)
 }
 
-// keepScanning accounts for store.ScanStep versions that a scan has passed over, and reports whether
-// it may continue. As in package graph, 16 skipped versions count as one read.
-func (e *evaluator) keepScanning() bool { return e.spend(store.ScanStep / 16) }
+// pauseScan accounts for store.ScanStep versions that a scan has passed over. As in package graph, 16 skipped
+// versions count as one read. The error is e.err.
+func (e *evaluator) pauseScan() error {
+	e.spend(store.ScanStep / 16)
+	return e.err
+}
 
 // scan yields the stored tuples that match f and have not expired.
 func (e *evaluator) scan(f tuple.Filter, yield func(tuple.Tuple)) {
 	if !e.spend(perScan) {
 		return
 	}
-	e.view.Scan(f, nil, e.keepScanning, func(t tuple.Tuple) bool {
+	err := e.view.Scan(f, nil, e.pauseScan, func(t tuple.Tuple) bool {
 		if !hasExpired(t, e.Now) {
 			yield(t)
 		}
 		return e.spend(1)
 	})
+	e.err = cmp.Or(e.err, err)
 }
 
 // cut marks the search as incomplete. It always returns false.

@@ -133,10 +133,11 @@ func (s *search) addCause(c *cause) {
 	switch {
 	case c.relation == "":
 		// The cause is the expression "self", so every object of the type is its own subject.
-		s.view.Objects([]store.Sym{s.view.Symbols().Lookup(c.member.Type)}, s.keepScanning, func(_ int, n store.ObjectID) {
+		err := s.view.Objects([]store.Sym{s.view.Symbols().Lookup(c.member.Type)}, s.pauseScan, func(_ int, n store.ObjectID) {
 			_, id := s.view.ObjectName(n)
 			s.addStart(atomKey{tuple.Object{Type: c.member.Type, ID: id}, c.member.Name}, tuple.Subject{Type: c.member.Type, ID: id})
 		})
+		s.err = cmp.Or(s.err, err)
 	case c.tuples != nil:
 		for _, t := range c.tuples {
 			s.addTuple(c, t)

@@ -2,6 +2,7 @@ package reason
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -89,20 +90,32 @@ func (s *search) keptCandidates(key tuple.Key) (candidates []Kept) {
 	return candidates
 }
 
+// errBudgetSpent ends a scan when the search has no reads left.
+var errBudgetSpent = errors.New("the search has used its budget")
+
 // referringObjects returns start and the objects to which a chain of tuples leads from it, the nearest first.
 // It returns at most maxKeptObjects.
 func (s *search) referringObjects(start tuple.Object) []tuple.Object {
 	objects := []tuple.Object{start}
 	canContinue := func() bool { return len(objects) < maxKeptObjects && s.budget > 0 }
-	keepScanning := func() bool { return s.charge(store.ScanStep, nil) && canContinue() }
+	pause := func() error {
+		s.charge(store.ScanStep, nil)
+		if s.budget <= 0 {
+			return errBudgetSpent
+		}
+		return nil
+	}
 	for i := 0; i < len(objects) && canContinue(); i++ {
-		s.view.Scan(tuple.Filter{SubjectType: objects[i].Type, SubjectID: objects[i].ID}, nil, keepScanning, func(t tuple.Tuple) bool {
+		err := s.view.Scan(tuple.Filter{SubjectType: objects[i].Type, SubjectID: objects[i].ID}, nil, pause, func(t tuple.Tuple) bool {
 			s.charge(1, nil)
 			if !slices.Contains(objects, t.Object) {
 				objects = append(objects, t.Object)
 			}
 			return canContinue()
 		})
+		if err != nil {
+			break
+		}
 	}
 	return objects
 }

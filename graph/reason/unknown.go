@@ -50,17 +50,21 @@ func FindUnknown(ctx context.Context, v store.View, q *graph.Question) []Unknown
 	return out
 }
 
-// appears reports whether o is the object or the subject of a tuple in v or in q.
+// appears reports whether o is the object or the subject of a tuple in v or in q. If ctx ends first, it
+// reports true, because nothing may be called unknown without a complete search.
 func appears(ctx context.Context, v store.View, q *graph.Question, o tuple.Object) bool {
 	names := func(t tuple.Tuple) bool { return t.Object == o || t.Subject.Object() == o }
 	found := slices.ContainsFunc(q.Contextual, names) ||
 		slices.ContainsFunc(q.Overrides, func(t graph.Override) bool { return names(t.Tuple) })
-	keepScanning := func() bool { return !found && ctx.Err() == nil }
 	for _, f := range [...]tuple.Filter{{Type: o.Type, ID: o.ID}, {SubjectType: o.Type, SubjectID: o.ID}} {
-		v.Scan(f, nil, keepScanning, func(tuple.Tuple) bool {
+		if found {
+			break
+		}
+		err := v.Scan(f, nil, ctx.Err, func(tuple.Tuple) bool {
 			found = true
 			return false
 		})
+		found = found || err != nil
 	}
 	return found
 }

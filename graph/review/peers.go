@@ -1,7 +1,9 @@
 package review
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/pemba-authz/pemba/tuple"
@@ -26,15 +28,19 @@ func (b *builder) findPeers(ctx context.Context, object tuple.Object, maxReads i
 	// The memory of the search is free again when it ends.
 	defer func(bytes int) { b.bytes = bytes }(b.bytes)
 	reads := 0
-	canContinue := func() bool {
+	// countRead counts a read. Its error is errTooManyReads, or ends the review.
+	countRead := func() error {
 		reads++
-		if err == nil && reads%256 == 0 {
-			err = b.pause(ctx)
+		switch {
+		case reads > maxReads:
+			return errTooManyReads
+		case reads%256 == 0:
+			return b.pause(ctx)
 		}
-		return err == nil && reads <= maxReads
+		return nil
 	}
-	for i := 0; i < len(queue) && canContinue(); i++ {
-		b.view.Scan(tuple.Filter{Type: queue[i].Type, ID: queue[i].ID}, nil, canContinue, func(t tuple.Tuple) bool {
+	for i := 0; i < len(queue) && err == nil; i++ {
+		scanErr := b.view.Scan(tuple.Filter{Type: queue[i].Type, ID: queue[i].ID}, nil, countRead, func(t tuple.Tuple) bool {
 			subject := t.Subject
 			if !subject.IsWildcard() && !isQueued[subject.Object()] {
 				isQueued[subject.Object()] = true
@@ -53,11 +59,15 @@ func (b *builder) findPeers(ctx context.Context, object tuple.Object, maxReads i
 				}
 				classes[subject] = steps[next]
 			}
-			err = b.grow(tupleBytes)
-			return canContinue()
+			err = cmp.Or(b.grow(tupleBytes), countRead())
+			return err == nil
 		})
+		err = cmp.Or(err, scanErr, countRead())
 	}
-	if !canContinue() {
+	if errors.Is(err, errTooManyReads) {
+		return nil, nil
+	}
+	if err != nil {
 		return nil, err
 	}
 	for _, o := range unique {
@@ -65,6 +75,9 @@ func (b *builder) findPeers(ctx context.Context, object tuple.Object, maxReads i
 	}
 	return classes, nil
 }
+
+// errTooManyReads ends a search for peers that would cost more than it saves.
+var errTooManyReads = errors.New("too many reads")
 
 // copyPaths gives a row the paths of a peer.
 func (b *builder) copyPaths(row, peer *Row) error {

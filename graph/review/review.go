@@ -181,17 +181,14 @@ func (b *builder) addPermission(ctx context.Context, p Permission) (err error) {
 	if b.Scope != OfMany {
 		return b.addList(ctx, p, b.Target)
 	}
-	canContinue := func() bool {
-		err = cmp.Or(err, b.pause(ctx))
-		return err == nil
-	}
-	b.view.Objects([]store.Sym{b.view.Symbols().Lookup(p.Type)}, canContinue, func(_ int, object store.ObjectID) {
-		if canContinue() {
+	pause := func() error { return cmp.Or(err, b.pause(ctx)) }
+	scanErr := b.view.Objects([]store.Sym{b.view.Symbols().Lookup(p.Type)}, pause, func(_ int, object store.ObjectID) {
+		if err = pause(); err == nil {
 			_, id := b.view.ObjectName(object)
 			err = b.addList(ctx, p, tuple.Subject{Type: p.Type, ID: id})
 		}
 	})
-	return err
+	return cmp.Or(err, scanErr)
 }
 
 // addList adds the rows of one permission for target, with their paths. target is an object unless the scope is OfSubject.

@@ -30,7 +30,7 @@ func NewSource(c *store.Capture, m Manifest) *Source {
 	m.Revision = c.Revision()
 	m.Tuples = c.Tuples()
 	m.MasterKey = string(c.Record(iamTenant, masterKeyRecord))
-	c.Yield = new(throttle.Throttle).Yield
+	c.Pause = new(throttle.Throttle).Pause
 	return &Source{Manifest: m, capture: c}
 }
 

@@ -76,7 +76,7 @@ var plan = []row{
 	{"schema/openfga", 1, []string{"schema", "tuple", "internal/system/pace"}},
 	{"schema", 1, []string{"tuple", "internal/system/pace"}},
 	{"store/backup", 1, []string{"store", "internal/system"}},
-	{"store", 1, []string{"tuple", "internal/system/prefetch", "internal/work"}},
+	{"store", 1, []string{"tuple", "internal/system/pace", "internal/system/prefetch", "internal/work"}},
 	{"tuple", 0, nil},
 	{"pembatest", testFloor, []string{everything}}, // runs a whole server inside an application's tests
 	{"client/bulk", 8, []string{"client", "tuple"}},

@@ -1,5 +1,8 @@
-// Package pace lets a long computation pause and stop at any depth, without an error result in each of
-// its functions.
+// Package pace helps long work to ask "may I continue?".
+//
+// The work asks by calling a pause function, a func() error, at least once a millisecond. The function may
+// block. If it returns an error, the work stops and returns that error, so that no caller can mistake a part
+// of a result for the whole. A Pacer does this for a computation that has no error result in each of its functions.
 package pace
 
 // stepsPerPause is the number of steps between two pauses. A step should take less than a microsecond.

@@ -28,11 +28,12 @@ const (
 	sliceGrowth = maxSlice / 10
 )
 
-// Yield sleeps if the current slice is over. Call it after each step of work, which should take at most
-// 0.2 ms. While the node is busy, Yield sleeps after every step.
-func (t *Throttle) Yield() {
+// Pause sleeps if the current slice is over. Call it after each step of work, which should take at most
+// 0.2 ms. While the node is busy, Pause sleeps after every step. It is a pause function as package
+// pace describes them, and never fails.
+func (t *Throttle) Pause() error {
 	if time.Since(t.start) < t.slice {
-		return
+		return nil
 	}
 	time.Sleep(sleepTime)
 	t.slice = min(t.slice+sliceGrowth, maxSlice)
@@ -40,6 +41,7 @@ func (t *Throttle) Yield() {
 		t.slice = 0
 	}
 	t.start = time.Now()
+	return nil
 }
 
 // isBusy reports whether goroutines may have to wait for a processor.
@@ -51,8 +53,7 @@ func (t *Throttle) isBusy() bool {
 	return t.samples[0].Value.Uint64()+t.samples[1].Value.Uint64() >= uint64(max(runtime.GOMAXPROCS(0), 2))
 }
 
-// Write discards b and calls Yield. In an io.MultiWriter, it throttles the other writers.
+// Write discards b and calls Pause. In an io.MultiWriter, it throttles the other writers.
 func (t *Throttle) Write(b []byte) (int, error) {
-	t.Yield()
-	return len(b), nil
+	return len(b), t.Pause()
 }

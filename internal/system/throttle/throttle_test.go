@@ -23,7 +23,7 @@ func TestThrottle_WorksLessOnABusyNode(t *testing.T) {
 	p := Throttle{}
 	// Goroutines of the runtime may make the node busy for a moment, so try many times.
 	for range 1000 {
-		p.Yield()
+		_ = p.Pause()
 		if p.slice > 0 {
 			break
 		}
@@ -33,7 +33,7 @@ func TestThrottle_WorksLessOnABusyNode(t *testing.T) {
 	}
 	run(3)
 	p.slice = time.Nanosecond // so the slice is over
-	p.Yield()
+	_ = p.Pause()
 	if p.slice != 0 {
 		t.Errorf("the next slice takes %s while all processors are in use, want one step", p.slice)
 	}
