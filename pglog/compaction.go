@@ -31,14 +31,17 @@ func (n *Node) compactAll(ctx context.Context) {
 // liveSize returns the size that the tenant would have without its dead versions, in bytes.
 func (l *Log) liveSize() int64 { return l.store.OwnerSize(l.currentHead().name, work.Tenant(l.tenant)) }
 
-// compact frees the dead versions of the tenant if they take a third of its memory, or if it is almost full.
+// compact frees the dead versions of the tenant if they take a third of its memory, if it is almost full, or if
+// they slow down its readers.
 func (l *Log) compact(ctx context.Context) error {
 	m := l.node.memory
 	size, live := l.usage.size.Load(), l.liveSize()
-	if live > size/3*2 && size < l.room().Capacity/10*9 {
+	isSlow := l.store.HasCostlySkips(l.currentHead().name)
+	if live > size/3*2 && size < l.room().Capacity/10*9 && !isSlow {
 		return nil
 	}
-	if _, isWasteful := l.store.SetCopyBudget(0, true); !isWasteful {
+	_, isWasteful := l.store.SetCopyBudget(0, true)
+	if !isWasteful && !isSlow {
 		return nil
 	}
 	// A compaction also maps old references to new ones, and its tables grow.
@@ -48,6 +51,9 @@ func (l *Log) compact(ctx context.Context) error {
 		if need <= m.part(ceilingPercent-targetPercent) {
 			// There is room as soon as the evicted logs have been collected.
 			m.collect()
+			return nil
+		}
+		if !isWasteful {
 			return nil
 		}
 		return l.reloadWithoutDead(ctx)

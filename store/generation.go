@@ -87,6 +87,7 @@ type generation struct {
 	timeline timeline
 	// changed is the revision of the newest change to any tuple.
 	changed atomic.Uint64
+	skips   deadSkips
 
 	// Only the writer accesses the remaining fields.
 

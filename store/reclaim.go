@@ -17,7 +17,7 @@ const (
 
 // startCompactions trims the change logs of the tenants at the horizon. It compacts each tenant in which
 // dead versions make up at least the given percentage of all versions, or dead records that percentage
-// of the memory. Most of that work happens in the background.
+// of the memory, and each whose readers skip too many dead versions. Most of that work happens in the background.
 //
 // Compaction does not change any answer, so nodes may compact at different times.
 func (s *Store) startCompactions(tenants iter.Seq[*tenantState], horizon uint64, percent int) {
@@ -27,7 +27,11 @@ func (s *Store) startCompactions(tenants iter.Seq[*tenantState], horizon uint64,
 		s.steps += 1 + g.trim(horizon)
 		dead, total := g.countVersions()
 		isWasteful := s.isWasteful(g, percent)
-		if g.compaction == nil && isWasteful && s.reserveCopy(g, dead, total) {
+		isDue := g.compaction == nil && (isWasteful || g.skips.isCostly())
+		if isDue && !s.reserveCopy(g, dead, total) {
+			// Only waste is reported, because the remedy for a lack of budget may be to load all data again.
+			s.lacksBudget = s.lacksBudget || isWasteful
+		} else if isDue {
 			h := newCompaction(g)
 			g.compaction = h
 			if total <= maxImmediateCopy && s.opts.copyStep == 0 && work < maxImmediateWork {
@@ -36,6 +40,7 @@ func (s *Store) startCompactions(tenants iter.Seq[*tenantState], horizon uint64,
 				g = ts.gen.Load()
 			}
 		}
+		s.watchSkips(ts, horizon)
 		switch {
 		case g.compaction != nil || g.objects.needsRepack():
 			s.scheduleReclaim(ts)
@@ -69,7 +74,6 @@ func (s *Store) reserveCopy(g *generation, dead, total int) bool {
 	// Allow for tables that grow during the copy, and for the maps from old to new references.
 	need += need/4 + 8*int64(total)
 	if need > s.copyBudget {
-		s.lacksBudget = true
 		return false
 	}
 	s.copyBudget -= need
@@ -90,7 +94,7 @@ func (s *Store) SetCopyBudget(budget int64, isShort bool) (taken int64, lacksBud
 	if isShort {
 		s.eachTenant(func(ts *tenantState) {
 			g := ts.gen.Load()
-			if s.isWasteful(g, eagerPercent) || g.objects.needsRepack() {
+			if s.isWasteful(g, eagerPercent) || g.skips.isCostly() || g.objects.needsRepack() {
 				wasteful = append(wasteful, ts)
 			}
 		})

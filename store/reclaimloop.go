@@ -44,6 +44,7 @@ func (s *Store) reclaim(n int) (more bool) {
 	st := s.state.Load()
 	ts := s.reclaiming[0]
 	if st.tenant(ts.info.Name) != ts || !ts.reclaim(n, st.horizon) {
+		s.watchSkips(ts, st.horizon)
 		ts.isQueued = false
 		s.reclaiming[0] = nil
 		s.reclaiming = s.reclaiming[1:]

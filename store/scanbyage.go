@@ -26,6 +26,7 @@ func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, pause func() error, yi
 			rows = append(rows, ascendingRow{row, int32(next)})
 		}
 	}
+	var dead uint32
 	for steps := 0; len(rows) > 0; steps += len(rows) {
 		if steps >= ScanStep {
 			steps = 0
@@ -50,6 +51,7 @@ func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, pause func() error, yi
 		}
 		version := v.g.versions.at(ref)
 		if v.g.hasEndedBy(version, v.rev) {
+			v.g.noteSkipped(ref, &dead)
 			continue
 		}
 		t := v.Tuple(v.g.value(version))
