@@ -286,7 +286,7 @@ func (w *Watch) read(ctx context.Context) (size int, err error) {
 			return err
 		}
 		until := min(newest, w.deliveredRevision+watchStep)
-		ready, next, err = w.tenant.log.Store().Changes(w.tenant.name.stored, w.incarnation, w.deliveredRevision, until, maxBuffered)
+		ready, next, err = w.tenant.log.Store().SharedChanges(w.tenant.name.stored, w.incarnation, w.deliveredRevision, until, maxBuffered)
 		if err != nil {
 			return w.tenant.watchError(err)
 		}
@@ -370,11 +370,20 @@ func watchTooOld(message string) *Error {
 	return &Error{Reason: apierr.TokenTooOld, Message: message, Fix: restartWatch}
 }
 
-// requested returns the changes that the watch has asked for. The result keeps no others in memory.
+// requested returns the changes that the watch has asked for. It does not change the slice, which other watches
+// share. The result keeps no other changes in memory.
 func (w *Watch) requested(changes []TupleChange) []TupleChange {
-	selected := slices.DeleteFunc(changes, func(c TupleChange) bool { return !w.selects(c.Tuple) })
-	if len(selected) < len(changes) {
-		return append([]TupleChange(nil), selected...)
+	if len(w.types) == 0 && w.filter == (tuple.Filter{}) && len(w.anyOf) == 0 {
+		return changes
+	}
+	var selected []TupleChange
+	for i := range changes {
+		// Comparing the IDs first saves most of the time of a watch that selects little.
+		t := &changes[i].Tuple
+		isOther := w.filter.ID != "" && w.filter.ID != t.Object.ID || w.filter.SubjectID != "" && w.filter.SubjectID != t.Subject.ID
+		if !isOther && w.selects(*t) {
+			selected = append(selected, changes[i])
+		}
 	}
 	return selected
 }

@@ -166,6 +166,8 @@ type revChanges struct {
 	rev         uint64
 	first, last uint32
 	changes     []change
+	// decoded, if not nil, has the net effect of the revision, and changes is then empty.
+	decoded *decodedRevision
 }
 
 // created reports whether this revision created the tuple version ref. It returns false if ref is 0.
@@ -180,7 +182,8 @@ const maxChangesRead = 1024
 // changesBetween returns the changes of the revisions in (after, until], oldest first. It returns
 // only whole revisions, and stops once it has at least maxCount changes. more reports whether it
 // stopped before the end of the range. ok is false if a part of the range has been trimmed.
-func (g *generation) changesBetween(after, until uint64, maxCount int) (out []revChanges, more, ok bool) {
+// If isShared is set, it does not copy the changes of a revision that g.decoded has.
+func (g *generation) changesBetween(after, until uint64, maxCount int, isShared bool) (out []revChanges, more, ok bool) {
 	l := &g.log
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -205,6 +208,14 @@ func (g *generation) changesBetween(after, until uint64, maxCount int) (out []re
 			if i < l.creations.n {
 				c.last = l.creations.at(i).first - 1
 			}
+		}
+		if isShared && l.changeRevAt(j+minSharedChanges-1) == rev {
+			c.decoded = g.decoded.find(rev)
+		}
+		if c.decoded != nil {
+			end := l.changes.search(func(c change) bool { return c.rev > rev })
+			n += end - j
+			j = end
 		}
 		for ; l.changeRevAt(j) == rev; j++ {
 			c.changes = append(c.changes, l.changes.at(j))

@@ -88,6 +88,7 @@ type generation struct {
 	// changed is the revision of the newest change to any tuple.
 	changed atomic.Uint64
 	skips   deadSkips
+	decoded decodedRevisions
 
 	// Only the writer accesses the remaining fields.
 

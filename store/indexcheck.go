@@ -338,7 +338,7 @@ func (x *indexCheck) checkDeletions(want int) error {
 		x.pacer.Step(stepsPerElement)
 		var batch []revChanges
 		var ok bool
-		batch, more, ok = g.changesBetween(after, st.revision, maxChangesRead)
+		batch, more, ok = g.changesBetween(after, st.revision, maxChangesRead, false)
 		if !ok {
 			// The horizon has risen since the capture, and the rest of the log is gone.
 			return nil

@@ -45,23 +45,29 @@ type Revision struct {
 // If incarnation is not 0, the tenant must have that incarnation. The error is a *TenantError if there
 // is no such tenant, ErrHorizon if after is below the horizon, ErrFuture or ErrDropped.
 func (s *Store) Changes(tenant string, incarnation uint64, after, until uint64, limit int) (rs []Revision, next uint64, err error) {
-	return s.changes(tenant, incarnation, after, until, limit, (*watch).revision)
+	return s.changes(tenant, incarnation, after, watch{until: until, limit: limit}, (*watch).revision)
+}
+
+// SharedChanges works like Changes, but concurrent callers share the work, so that a large write is decoded once
+// for all watches of its tenant. The callers must not change the Tuples of a revision.
+func (s *Store) SharedChanges(tenant string, incarnation uint64, after, until uint64, limit int) (rs []Revision, next uint64, err error) {
+	return s.changes(tenant, incarnation, after, watch{until: until, limit: limit, isShared: true}, (*watch).revision)
 }
 
 // AllChanges returns every creation and deletion of a tuple version in (after, until], even those that
 // cancel out within a revision. The changes of each tuple are in the order in which they happened. It
 // reports nothing about records. The parameters and errors are the same as for Changes.
 func (s *Store) AllChanges(tenant string, incarnation uint64, after, until uint64, limit int) (rs []Revision, next uint64, err error) {
-	return s.changes(tenant, incarnation, after, until, limit, (*watch).versions)
+	return s.changes(tenant, incarnation, after, watch{until: until, limit: limit}, (*watch).versions)
 }
 
-// changes implements Changes and AllChanges. It calls process to convert the changes of each revision.
-func (s *Store) changes(tenant string, incarnation uint64, after, until uint64, limit int, process func(*watch, *revChanges)) ([]Revision, uint64, error) {
+// changes completes w and runs it. It calls process to convert the changes of each revision.
+func (s *Store) changes(tenant string, incarnation uint64, after uint64, w watch, process func(*watch, *revChanges)) ([]Revision, uint64, error) {
 	st := s.state.Load()
-	if until == 0 {
-		until = st.revision
+	if w.until == 0 {
+		w.until = st.revision
 	}
-	if newest := max(after, until); newest > st.revision {
+	if newest := max(after, w.until); newest > st.revision {
 		return nil, 0, fmt.Errorf("%w: %d, applied is %d", ErrFuture, newest, st.revision)
 	}
 	ts, err := st.find(tenant, incarnation)
@@ -72,7 +78,7 @@ func (s *Store) changes(tenant string, incarnation uint64, after, until uint64, 
 	if floor := max(st.horizon, g.floor); after < floor {
 		return nil, 0, fmt.Errorf("%w: %d, the oldest is %d", ErrHorizon, after, floor)
 	}
-	w := watch{g: g, until: until, limit: max(limit, 1), next: after}
+	w.g, w.limit, w.next = g, max(w.limit, 1), after
 	return w.run(process)
 }
 
@@ -86,6 +92,8 @@ type watch struct {
 	until uint64
 	// limit is the number of tuple changes that may still be added to out.
 	limit int
+	// isShared says that the watch uses g.decoded.
+	isShared bool
 
 	// out is the result so far. It is complete up to the revision next.
 	out  []Revision
@@ -103,7 +111,7 @@ type watch struct {
 func (w *watch) run(process func(*watch, *revChanges)) ([]Revision, uint64, error) {
 	for {
 		// Read somewhat more than the limit, because changes may cancel out.
-		batch, more, ok := w.g.changesBetween(w.next, w.until, min(2*w.limit+8, maxChangesRead))
+		batch, more, ok := w.g.changesBetween(w.next, w.until, min(2*w.limit+8, maxChangesRead), w.isShared)
 		switch {
 		case !ok && len(w.out) > 0:
 			return w.out, w.next, nil
@@ -124,9 +132,25 @@ func (w *watch) run(process func(*watch, *revChanges)) ([]Revision, uint64, erro
 	}
 }
 
-// revision computes the net effect of one revision for Changes, and adds it to the result unless it
-// is empty.
+// revision adds the net effect of one revision to the result, unless it is empty.
 func (w *watch) revision(rc *revChanges) {
+	var r Revision
+	switch {
+	case rc.decoded != nil:
+		r = rc.decoded.effect
+	case w.isShared && rc.len() >= minSharedChanges:
+		r = w.g.decoded.get(rc.rev, func() Revision { return w.netEffect(rc) })
+	default:
+		r = w.netEffect(rc)
+	}
+	if r.Schema || len(r.Tuples) > 0 {
+		w.out = append(w.out, r)
+		w.limit -= len(r.Tuples)
+	}
+}
+
+// netEffect computes the net effect of one revision.
+func (w *watch) netEffect(rc *revChanges) Revision {
 	w.removed, w.added = w.removed[:0], w.added[:0]
 	clear(w.replaced)
 	var schema bool
@@ -152,11 +176,7 @@ func (w *watch) revision(rc *revChanges) {
 	w.removed = slices.DeleteFunc(w.removed, func(ref uint32) bool { return w.replaced[ref] })
 	// Single relations change only together with the schema record, but its text may stay the same.
 	schema = schema && (w.g.records.differs(SchemaRecord, rc.rev) || w.g.records.differs(SingleRecord, rc.rev))
-	r := Revision{Revision: rc.rev, Tuples: w.tuples(), Schema: schema, Metadata: metadata}
-	if r.Schema || len(r.Tuples) > 0 {
-		w.out = append(w.out, r)
-		w.limit -= len(r.Tuples)
-	}
+	return Revision{Revision: rc.rev, Tuples: w.tuples(), Schema: schema, Metadata: metadata}
 }
 
 // versions adds all creations and deletions of one revision to the result, for AllChanges.
