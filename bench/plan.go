@@ -16,10 +16,17 @@ const (
 	Social = "social"
 	// Nested has documents that are shared with large, deeply nested groups.
 	Nested = "nested"
+	// Fanout has a permission that depends on any of up to 100,000 children, below an intersection.
+	Fanout = "fanout"
+	// Teams has people who are in up to 1,000 groups, with memberships that expire.
+	Teams = "teams"
 )
 
 // Workloads lists all workloads.
-var Workloads = []string{IAM, Docs, Social, Nested}
+var Workloads = []string{IAM, Docs, Social, Nested, Fanout, Teams}
+
+// ComparedWorkloads lists the workloads in which pemba is compared with other servers.
+var ComparedWorkloads = []string{IAM, Docs, Social, Nested}
 
 // A Plan describes a population. A zero field selects the workload's default. It is an error to set a
 // field that does not apply to the workload.
@@ -83,6 +90,10 @@ func (p Plan) Population() (*Population, error) {
 		population.shape = newSocial(p)
 	case Nested:
 		population.shape = newNested(p)
+	case Fanout:
+		population.shape = newFanout(p)
+	case Teams:
+		population.shape = newTeams(p)
 	}
 	return population, nil
 }

@@ -32,6 +32,8 @@ var smallPlans = []namedPlan{
 	{"Smallest", Plan{Workload: Docs, Tuples: MinTuples}},
 	{"SmallestSocial", Plan{Workload: Social, Tuples: MinTuples}},
 	{"SmallestNested", Plan{Workload: Nested, Tuples: MinTuples}},
+	{"SmallestFanout", Plan{Workload: Fanout, Tuples: MinTuples + 3}},
+	{"SmallestTeams", Plan{Workload: Teams, Tuples: MinTuples}},
 }
 
 // furtherPlans are larger, and some have unusual parameters.
@@ -46,6 +48,8 @@ var furtherPlans = []namedPlan{
 	{"NestedFlat", Plan{Workload: Nested, Tuples: 20_000, Depth: 1, Allowed: 0.1}},
 	{"NestedWide", Plan{Workload: Nested, Tuples: 20_003, Depth: 3, Width: 100}},
 	{"NestedThin", Plan{Workload: Nested, Tuples: 20_004, Depth: 20, Width: 1}},
+	{"Fanout", Plan{Workload: Fanout, Tuples: 19_999, Allowed: 0.6}},
+	{"Teams", Plan{Workload: Teams, Tuples: 100_001}},
 }
 
 func planned(t testing.TB, p Plan) *Population {
@@ -180,7 +184,7 @@ func TestPlan_TheReferenceAgreesWithTheWalk(t *testing.T) {
 }
 
 func TestPlan_TheReferenceAgreesWithTheWholeWorld(t *testing.T) {
-	for _, workload := range []string{Docs, Social, Nested} {
+	for _, workload := range []string{Docs, Social, Nested, Fanout, Teams} {
 		p := planned(t, Plan{Workload: workload, Tuples: MinTuples, Allowed: 0.5})
 		r, err := p.reference(0)
 		if err != nil {
@@ -239,9 +243,9 @@ func TestPlan_AsksAboutWhatExists(t *testing.T) {
 
 func TestPlan_EveryOperationIsVerified(t *testing.T) {
 	if testing.Short() {
-		t.Skip("loads three further workloads into a node")
+		t.Skip("loads five further workloads into a node")
 	}
-	for _, workload := range []string{Docs, Social, Nested} {
+	for _, workload := range []string{Docs, Social, Nested, Fanout, Teams} {
 		p := planned(t, Plan{Workload: workload, Tuples: 2 * MinTuples})
 		load := Load{Conns: serve(t, p, 0, 1), Callers: 2, Requests: 60, Batch: 5, Questions: p.Questions(1, 0), Verify: 40}
 		series, err := Measure(t.Context(), load, []Op{Check, Batch, ListObjects, ListSubjects, Write}, 1)

@@ -120,20 +120,26 @@ func (r *reference) decide(q *Question) pb.Decision {
 }
 
 // reachable returns the tuples that the answer to q can depend on. It starts at q's object and follows
-// each tuple to the object of its subject. It skips subjects that cannot lead anywhere because their
-// type has no relations, unless they are q's subject or a wildcard.
+// each tuple to the object of its subject. It skips tuples that lead to a dead end within two steps. That
+// would be wrong for .all(), which no workload uses.
 func (r *reference) reachable(q *Question) []tuple.Tuple {
+	// mayLeadOn is false for a subject whose type has no relations, unless it is q's subject or a wildcard.
+	mayLeadOn := func(t tuple.Tuple) bool {
+		return !r.leaf[t.Subject.Type] || t.Subject == q.Subject || t.Subject.IsWildcard()
+	}
 	var out []tuple.Tuple
 	seen := map[tuple.Object]bool{q.Object: true}
 	for open := []tuple.Object{q.Object}; len(open) > 0; {
 		object := open[0]
 		open = open[1:]
 		for _, t := range r.tuples(object) {
-			if r.leaf[t.Subject.Type] && t.Subject != q.Subject && !t.Subject.IsWildcard() {
+			next := t.Subject.Object()
+			isEnd := next == q.Subject.Object() || t.Subject.IsWildcard()
+			if !mayLeadOn(t) || !isEnd && !seen[next] && !slices.ContainsFunc(r.tuples(next), mayLeadOn) {
 				continue
 			}
 			out = append(out, t)
-			if next := t.Subject.Object(); !seen[next] {
+			if !seen[next] {
 				seen[next] = true
 				open = append(open, next)
 			}

@@ -9,7 +9,7 @@ import (
 )
 
 // modelOf converts a schema to an equivalent OpenFGA model. It omits subject types with a caveat or an
-// expiry, because no workload uses them. It fails on features that OpenFGA lacks.
+// expiry, because no compared workload uses them. It fails on features that OpenFGA lacks.
 func modelOf(s *schema.Schema) ([]*fga.TypeDefinition, error) {
 	var types []*fga.TypeDefinition
 	for _, d := range s.Definitions {

@@ -107,6 +107,9 @@ Otherwise --workload selects the kind of generated data:
   docs     shared documents in nested folders, nested groups, banned users
   social   profiles with followers, a few of them with very many, and posts
   nested   documents shared with groups, --depth levels deep, with --members users
+  fanout   a permission below "&" that any of 100,000 children can grant; that many
+           need --tuples 500000
+  teams    people in up to 1,000 groups, with memberships that expire
 
 A sample of the answers is compared with an independent reference implementation; a
 wrong answer is an error. Generated data and test writes go to the tenant "bench", or
