@@ -280,7 +280,7 @@ func TestDocs_StaySmall(t *testing.T) {
 	}
 }
 
-var example = regexp.MustCompile(`\.\./examples/((?:notes/|recipes/|sharing/)?[\w-]+\.yaml)`)
+var example = regexp.MustCompile(`\.\./examples/((?:leaves/|notes/|recipes/|sharing/)?[\w-]+\.yaml)`)
 
 // exampleLines returns the lines of the schema in the first example that a page names. The result is
 // empty if the page names no example.

@@ -1,0 +1,173 @@
+// Package leaves is an example of an application that keeps the tuples of its documents in its own database, and
+// sends them to pemba as contextual tuples. Copy it and adapt it; docs/guides/leaves.md explains it.
+//
+// This package is not part of the supported API and may change in any version.
+package leaves
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// maxContextual is the number of contextual tuples, and of questions, that one request may have.
+const maxContextual = 1000
+
+// A Library answers who may view the documents in a database. It is safe for concurrent use.
+type Library struct {
+	// DB is the primary database. A replica could still have a share that was revoked, or lack a ban.
+	DB    *sql.DB
+	Pemba *client.Client
+}
+
+// tuplesSQL reads all tuples of some documents. It is one statement, so it sees one state of the database.
+const tuplesSQL = `
+SELECT id, 'folder', 'folder:' || folder_id FROM documents WHERE id = ANY($1)
+UNION ALL
+SELECT document_id, relation, subject FROM document_tuples WHERE document_id = ANY($1)`
+
+// candidatesSQL selects the next documents that are in one of some folders, or shared with one of some subjects.
+const candidatesSQL = `
+(SELECT id FROM documents WHERE folder_id = ANY($1) AND id > $3 ORDER BY id LIMIT $4)
+UNION
+(SELECT DISTINCT document_id FROM document_tuples
+ WHERE subject = ANY($2) AND relation = 'viewer' AND document_id > $3 ORDER BY 1 LIMIT $4)
+ORDER BY 1 LIMIT $4`
+
+// CanView reports whether a user may view a document.
+func (l *Library) CanView(ctx context.Context, user tuple.Subject, id string) (bool, error) {
+	tuples, err := l.readTuples(ctx, []string{id})
+	if err != nil {
+		return false, err
+	}
+	answer, err := l.Pemba.Check(ctx, client.CheckRequest{
+		Object: document(id), Permission: "view", Subject: user, Contextual: tuples[id],
+	})
+	return err == nil && answer.Decision == client.Allowed, err
+}
+
+// List returns up to size documents that a user may view, in the order of their IDs. They follow the ID after,
+// which is empty for the first page. A page with fewer documents is the last one.
+func (l *Library) List(ctx context.Context, user tuple.Subject, after string, size int) ([]string, error) {
+	folders, err := l.listIDs(ctx, "folder", "view", user)
+	if err != nil {
+		return nil, err
+	}
+	groups, err := l.listIDs(ctx, "group", "member", user)
+	if err != nil {
+		return nil, err
+	}
+	subjects := []string{user.String()}
+	for _, group := range groups {
+		subjects = append(subjects, "group:"+group+"#member")
+	}
+
+	var page []string
+	for len(page) < size {
+		candidates, err := l.readCandidates(ctx, folders, subjects, after, size-len(page))
+		if err != nil {
+			return nil, err
+		}
+		if len(candidates) == 0 {
+			break
+		}
+		allowed, err := l.filter(ctx, user, candidates)
+		if err != nil {
+			return nil, err
+		}
+		page = append(page, allowed...)
+		after = candidates[len(candidates)-1]
+	}
+	return page, nil
+}
+
+// listIDs returns the objects of a type on which the user has a permission.
+func (l *Library) listIDs(ctx context.Context, typ, permission string, user tuple.Subject) ([]string, error) {
+	var ids []string
+	for listed, err := range l.Pemba.ListObjects(ctx, client.ListObjectsRequest{Type: typ, Permission: permission, Subject: user}) {
+		if err != nil {
+			return nil, fmt.Errorf("list the %ss of %s: %w", typ, user, err)
+		}
+		ids = append(ids, listed.ID)
+	}
+	return ids, nil
+}
+
+// filter returns those of the documents that the user may view. It checks them in batches, and never divides
+// the tuples of one document, because a ban that is left out has no effect.
+func (l *Library) filter(ctx context.Context, user tuple.Subject, ids []string) ([]string, error) {
+	tuples, err := l.readTuples(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	var allowed []string
+	for len(ids) > 0 {
+		var batch client.BatchRequest
+		for _, id := range ids[:min(len(ids), maxContextual)] {
+			if len(batch.Questions) > 0 && len(batch.Contextual)+len(tuples[id]) > maxContextual {
+				break
+			}
+			batch.Questions = append(batch.Questions, client.Question{Object: document(id), Permission: "view", Subject: user})
+			batch.Contextual = append(batch.Contextual, tuples[id]...)
+		}
+		answer, err := l.Pemba.BatchCheck(ctx, batch)
+		if err != nil {
+			return nil, fmt.Errorf("check documents: %w", err)
+		}
+		for i, result := range answer.Results {
+			if result.Err != nil {
+				return nil, fmt.Errorf("check document %s: %w", ids[i], result.Err)
+			}
+			if result.Decision == client.Allowed {
+				allowed = append(allowed, ids[i])
+			}
+		}
+		ids = ids[len(batch.Questions):]
+	}
+	return allowed, nil
+}
+
+// readTuples returns all tuples of each of the documents.
+func (l *Library) readTuples(ctx context.Context, ids []string) (map[string][]tuple.Tuple, error) {
+	rows, err := l.DB.QueryContext(ctx, tuplesSQL, ids)
+	if err != nil {
+		return nil, fmt.Errorf("read the tuples of documents: %w", err)
+	}
+	defer rows.Close()
+	tuples := map[string][]tuple.Tuple{}
+	for rows.Next() {
+		var id, relation, text string
+		if err := rows.Scan(&id, &relation, &text); err != nil {
+			return nil, fmt.Errorf("read the tuples of documents: %w", err)
+		}
+		// A row that cannot be read must fail the check, because it may be a ban.
+		subject, err := tuple.ParseSubject(text)
+		if err != nil {
+			return nil, fmt.Errorf("read the tuples of document %s: %w", id, err)
+		}
+		tuples[id] = append(tuples[id], tuple.Tuple{Object: document(id), Relation: relation, Subject: subject})
+	}
+	return tuples, rows.Err()
+}
+
+func (l *Library) readCandidates(ctx context.Context, folders, subjects []string, after string, limit int) ([]string, error) {
+	rows, err := l.DB.QueryContext(ctx, candidatesSQL, folders, subjects, after, limit)
+	if err != nil {
+		return nil, fmt.Errorf("select documents: %w", err)
+	}
+	defer rows.Close()
+	var ids []string
+	for rows.Next() {
+		var id string
+		if err := rows.Scan(&id); err != nil {
+			return nil, fmt.Errorf("select documents: %w", err)
+		}
+		ids = append(ids, id)
+	}
+	return ids, rows.Err()
+}
+
+func document(id string) tuple.Object { return tuple.Object{Type: "document", ID: id} }
