@@ -93,7 +93,8 @@ func TestReplica_ReportsALostWriteOfItsClient(t *testing.T) {
 	config := client.Config{Addrs: []string{w.server.Addr()}, ReadYourWrites: true, DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(divert)}}
 	writer := &world{t: t, Client: w.dial(config)}
 	r := writer.open(Config{})
-	harness.Must(writer.Write(within(t), client.WriteRequest{Updates: []client.Update{{Op: client.Delete, Tuple: harness.Tuple(t, "document:a#viewer@user:eve")}}}))
+	revocation := client.Update{Op: client.Delete, Tuple: harness.Tuple(t, "document:a#viewer@user:eve")}
+	harness.Must(writer.Write(within(t), client.WriteRequest{Updates: []client.Update{revocation}}))
 	question := ask(t, "document:a#view@user:eve", client.Consistency{})
 	var lost *client.Error
 	if answer, err := r.Check(within(t), question); !errors.As(err, &lost) || lost.Reason != client.ReasonForeignToken {

@@ -43,7 +43,8 @@ func TestListSubjects_AndReadTuples(t *testing.T) {
 	c := open(t, client.Config{ReadYourWrites: true})
 	touch(t, c, "doc:a#viewer@user:ann", "doc:a#owner@user:bob", "doc:b#owner@user:kim")
 	var subjects, tuples []string
-	for s, err := range c.ListSubjects(t.Context(), client.ListSubjectsRequest{Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", SubjectType: "user"}) {
+	viewers := client.ListSubjectsRequest{Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", SubjectType: "user"}
+	for s, err := range c.ListSubjects(t.Context(), viewers) {
 		if err != nil {
 			t.Fatal(err)
 		}

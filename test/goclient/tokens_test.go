@@ -17,7 +17,8 @@ func TestClient_ReadsItsOwnWrites(t *testing.T) {
 			t.Fatalf("%s: %+v, %v", text, a, err)
 		}
 	}
-	result, err := c.Write(t.Context(), client.WriteRequest{Tenant: "default", Updates: []client.Update{{Op: client.Delete, Tuple: parse(t, "doc:0#viewer@user:ann")}}})
+	revocation := []client.Update{{Op: client.Delete, Tuple: parse(t, "doc:0#viewer@user:ann")}}
+	result, err := c.Write(t.Context(), client.WriteRequest{Tenant: "default", Updates: revocation})
 	if _, at := c.Effective("", client.Consistency{}); err != nil || at != client.AtLeast(result.Token) {
 		t.Errorf("after a write that names the default tenant (%v), it is read at %v", err, at)
 	}

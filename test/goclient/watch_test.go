@@ -30,7 +30,8 @@ func TestWatch_ResumesWithoutGapWhenServersDie(t *testing.T) {
 			if i == n/2 {
 				a.Kill()
 			}
-			if _, err := c.Write(context.Background(), client.WriteRequest{Updates: []client.Update{{Op: client.Touch, Tuple: parse(t, fmt.Sprintf("doc:%d#viewer@user:ann", i))}}}); err != nil {
+			grant := []client.Update{{Op: client.Touch, Tuple: parse(t, fmt.Sprintf("doc:%d#viewer@user:ann", i))}}
+			if _, err := c.Write(context.Background(), client.WriteRequest{Updates: grant}); err != nil {
 				t.Error(err)
 			}
 		}

@@ -32,7 +32,8 @@ func TestWrite_EnforcesItsPreconditions(t *testing.T) {
 	for name, p := range map[string]client.Precondition{
 		"absent": client.TuplesAbsent(filter(t, "doc:a")), "match": client.TuplesMatch(filter(t, "doc:b")),
 	} {
-		_, err := c.Write(t.Context(), client.WriteRequest{Updates: []client.Update{{Op: client.Touch, Tuple: parse(t, "doc:a#viewer@user:bob")}}, Preconditions: []client.Precondition{p}})
+		grant := []client.Update{{Op: client.Touch, Tuple: parse(t, "doc:a#viewer@user:bob")}}
+		_, err := c.Write(t.Context(), client.WriteRequest{Updates: grant, Preconditions: []client.Precondition{p}})
 		if reasonOf(err) != "PRECONDITION_FAILED" {
 			t.Errorf("%s: %v", name, err)
 		}
