@@ -16,9 +16,7 @@ type housekeeper struct {
 // snapshotRetryInterval is the pause after a failed snapshot.
 const snapshotRetryInterval = 10 * time.Second
 
-// compact runs until the node stops. It takes a snapshot whenever the log has
-// grown by SnapshotBytes since the last one. Raft itself checks the number of
-// entries.
+// compact runs until the node stops. It takes a snapshot whenever the log has grown enough since the last one.
 func (hk *housekeeper) compact() {
 	for {
 		select {

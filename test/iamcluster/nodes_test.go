@@ -311,7 +311,7 @@ func TestJanitor_RunsOnTheLeaderAndResumesOnTheNext(t *testing.T) {
 }
 
 func TestRestart_FromASnapshotKeepsEverything(t *testing.T) {
-	small := func(c *cluster.Config) { c.SnapshotEntries, c.TrailingBytes = 16, 1 }
+	small := func(c *cluster.Config) { c.SnapshotBytes, c.TrailingBytes = 16<<10, 1 }
 	withClusterOf(t, small, func(t *testing.T, w *fixture) {
 		r, kept := w.newAccount(w.nodes["n1"], "robot"), w.newAccount(w.nodes["n3"], "kept")
 		if _, err := w.nodes["n2"].RevokeToken(w.requestContext(), &iam.Call{}, r.token); err != nil {
@@ -321,7 +321,6 @@ func TestRestart_FromASnapshotKeepsEverything(t *testing.T) {
 		for i := range 20 {
 			w.done(w.nodes["n1"].CreateFolder(w.requestContext(), call, w.CloudID, iam.About{Name: fmt.Sprint("folder-", i)}))
 		}
-		<-time.After(3 * time.Minute) // Raft checks every two minutes whether a snapshot is due
 		w.eventually("snapshots", func() bool {
 			return w.lab.HasSnapshot("n1") && w.lab.HasSnapshot("n2") && w.lab.HasSnapshot("n3")
 		})

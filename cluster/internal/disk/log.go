@@ -114,8 +114,22 @@ func (l *Log) LastCommand(index uint64) uint64 { return l.commands.lastCommand(i
 // BytesSinceSnapshot returns how many bytes were written since the last snapshot.
 func (l *Log) BytesSinceSnapshot() int64 { return l.bytes.Load() - l.base.Load() }
 
+const (
+	// snapshotLogDivisor says that a snapshot is due when the log has grown by the size of the last one, divided by it.
+	// So snapshots write about that many times as much as the log, however large the state is.
+	snapshotLogDivisor = 4
+	// Replaying an entry takes time however small it is. So a snapshot is also due after one entry for each
+	// bytesPerEntry of the log's limit, but not before minSnapshotEntries.
+	bytesPerEntry      = 1 << 10
+	minSnapshotEntries = 1 << 16
+)
+
 // IsFull reports whether the log has grown enough for another snapshot.
-func (l *Log) IsFull() bool { return l.BytesSinceSnapshot() >= l.disk.opts.SnapshotBytes }
+func (l *Log) IsFull() bool {
+	size, index := l.disk.Snapshots.extent()
+	limit := max(l.disk.opts.SnapshotBytes, size/snapshotLogDivisor)
+	return l.BytesSinceSnapshot() >= limit || l.currentSpan().last >= index+uint64(max(minSnapshotEntries, limit/bytesPerEntry))
+}
 
 // Filled receives a value after a write has made IsFull true.
 func (l *Log) Filled() <-chan struct{} { return l.onFull }

@@ -204,6 +204,13 @@ func (s *Snapshots) Loaded(rev uint64) {
 	s.disk.Log.commands.restored(s.opened.Index, rev)
 }
 
+// extent returns the size in bytes and the last index of the newest snapshot, or zeros if there is none.
+func (s *Snapshots) extent() (size int64, index uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.current.Size, s.current.Index
+}
+
 // Captured records that the state has just been captured for a snapshot.
 func (s *Snapshots) Captured() {
 	s.mu.Lock()
