@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -73,6 +74,54 @@ func TestFailover_ReplacesADeadLeaderAtOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The followers learn of the closed connections in any order.
+func TestFailover_WaitsForNoTimerAfterAClosedConnection(t *testing.T) {
+	for _, size := range []int{3, 5} {
+		labTest(t, func(t *testing.T, l *lab) {
+			start := func() []string { return l.startThree(t, nil) }
+			if size == 5 {
+				start = func() []string { return l.startFive(t) }
+			}
+			ids := start()
+			for round := range 8 {
+				old := l.leaderOf(t, ids...)
+				<-time.After(time.Second)
+				rest := followers(old, ids)
+				best := slices.Min(rest)
+				if round%2 == 1 {
+					slices.Reverse(rest)
+				}
+				l.crash(old)
+				for i, id := range rest {
+					time.AfterFunc(time.Duration(1+i*(round/2))*100*time.Microsecond, l.nodes[id].transport.NoteClosedConnection)
+				}
+				wantFailover(t, l.nodes[rest[0]].Node, 15*time.Millisecond)
+				if !l.nodes[best].IsLeader() {
+					t.Errorf("round %d: %s does not lead, want the best candidate to go first", round, best)
+				}
+				l.heal()
+			}
+		})
+	}
+}
+
+func TestFailover_ClosedConnectionsOfALiveLeaderCauseNoElection(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		leader := l.nodes[l.leaderOf(t, ids...)]
+		term := leader.raft.CurrentTerm()
+		for range 100 {
+			for _, id := range ids {
+				l.nodes[id].transport.NoteClosedConnection()
+			}
+			<-time.After(30 * time.Millisecond)
+		}
+		if !leader.transport.LeadsIn(term) {
+			t.Errorf("the leader of term %d was replaced", term)
+		}
+	})
 }
 
 // slowStable takes as long to sync a term or a vote as a slow disk.

@@ -41,8 +41,7 @@ func (t *Transport) admit(rpc raft.RPC) error {
 	if err := cmp.Or(t.admitStage(rpc), verifyRequest(rpc)); err != nil {
 		return err
 	}
-	t.noteRival(rpc)
-	return t.admitEntries(rpc)
+	return cmp.Or(t.admitCandidate(rpc), t.admitEntries(rpc))
 }
 
 // admitStage returns an error if this node must not accept rpc in its current Stage.

@@ -166,10 +166,13 @@ func (t *Transport) Campaign() {
 }
 
 // ForgetLeader passes this node's own Raft a made-up heartbeat that names no leader. Unless Raft is
-// already in a later term, it becomes a follower without a leader and restarts its election timer.
-func (t *Transport) ForgetLeader(term uint64) {
+// already in a later term, it becomes a follower without a leader and restarts its election timer. The result
+// receives a value once that has happened.
+func (t *Transport) ForgetLeader(term uint64) <-chan raft.RPCResponse {
+	answer := make(chan raft.RPCResponse, 1)
 	t.send(raft.RPC{
 		Command:  &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: term},
-		RespChan: make(chan raft.RPCResponse, 1),
+		RespChan: answer,
 	})
+	return answer
 }

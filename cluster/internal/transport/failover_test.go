@@ -26,7 +26,7 @@ func TestProbeTCP_TellsAClosedPortFromABusyProcess(t *testing.T) {
 // On a slow disk, a candidate needs longer to store its vote than the others' timers need to start a second election.
 func TestRequestPreVote_YieldsToABetterCandidate(t *testing.T) {
 	tr := open(t, func(*Options) {})
-	tr.noteRival(raft.RPC{Command: &raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte("a")}, Term: 2}})
+	_ = tr.admitCandidate(raft.RPC{Command: &raft.RequestPreVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte("a")}, Term: 2}})
 	for term, want := range map[uint64]bool{2: true, 3: false} {
 		err := tr.RequestPreVote("a", "a", &raft.RequestPreVoteRequest{Term: term}, new(raft.RequestPreVoteResponse))
 		if got := errors.Is(err, ErrIneligible); got != want {

@@ -275,6 +275,31 @@ type raftStreams struct {
 	*virtualListener
 	port        *port
 	dialTimeout time.Duration
+	// onClose is called when an incoming connection ends. It must not block.
+	onClose func()
+}
+
+// Accept returns the next connection of another member's Raft.
+func (s *raftStreams) Accept() (net.Conn, error) {
+	conn, err := s.virtualListener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &watchedConn{conn, s.onClose}, nil
+}
+
+// A watchedConn reports when a read fails, as it does when the other side has closed the connection.
+type watchedConn struct {
+	net.Conn
+	onClose func()
+}
+
+func (c *watchedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if err != nil {
+		c.onClose()
+	}
+	return n, err
 }
 
 // dialTimeouts is how many election timeouts an attempt to connect may take. TCP retries less and

@@ -91,7 +91,8 @@ type Transport struct {
 func Open(ctx context.Context, opts Options) (*Transport, error) {
 	t := &Transport{
 		Transport: opts.Inner, ctx: ctx, conf: opts.Raft, disk: opts.Disk, log: opts.Logger, node: opts.Node, started: make(chan struct{}),
-		inbox: inbox{admitted: make(chan raft.RPC)}, failover: failover{probe: opts.Probe}, TransferTimeout: opts.Raft.ElectionTimeout,
+		inbox: inbox{admitted: make(chan raft.RPC)}, failover: failover{probe: opts.Probe, closed: make(chan struct{}, 1)},
+		TransferTimeout: opts.Raft.ElectionTimeout,
 	}
 	switch {
 	case opts.Inner != nil:
@@ -108,7 +109,7 @@ func Open(ctx context.Context, opts Options) (*Transport, error) {
 			t.failover.probe = probeTCP
 		}
 		t.Transport = withFaults(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream:  &raftStreams{virtualListener: t.port.raft, port: t.port, dialTimeout: dialTimeouts * t.conf.ElectionTimeout},
+			Stream:  &raftStreams{virtualListener: t.port.raft, port: t.port, dialTimeout: dialTimeouts * t.conf.ElectionTimeout, onClose: t.NoteClosedConnection},
 			MaxPool: poolSize,
 			Timeout: rpcTimeout,
 			Logger:  t.conf.Logger,
