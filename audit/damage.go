@@ -2,7 +2,9 @@ package audit
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"slices"
 	"time"
@@ -37,9 +39,13 @@ func (l *log) noteDamage(s *segment, cause error) error {
 	if l.ReadOnly || system.IsOutOfResources(cause) || !l.markDamaged(s) {
 		return fmt.Errorf("read the audit trail: %s: %w", l.sealedName(s), cause)
 	}
-	if l.OnDamage != nil {
+	switch {
+	case errors.Is(cause, fs.ErrNotExist):
+		// Somebody has deleted the file, which says nothing about the disk or the other files.
+		l.Log.Warn("a file of the audit trail is missing, so the trail has a gap", "file", l.sealedName(s))
+	case l.OnDamage != nil:
 		l.OnDamage(l.sealedName(s), cause)
-	} else {
+	default:
 		l.Log.Error("a file of the audit trail is damaged", "file", l.sealedName(s), "err", cause)
 	}
 	return nil
@@ -54,6 +60,18 @@ func (l *log) markDamaged(s *segment) bool {
 		l.segments[i].isDamaged = true
 	}
 	return i >= 0
+}
+
+// countDamaged returns the number of sealed segments that readers have found damaged or missing.
+func (l *log) countDamaged() (count int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, s := range l.segments {
+		if s.isDamaged {
+			count++
+		}
+	}
+	return count
 }
 
 // damagedSuffix ends the name of the copy of an open segment that was found damaged.

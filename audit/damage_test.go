@@ -61,6 +61,17 @@ func TestDamage_SealedFileIsAGapAndIsReported(t *testing.T) {
 	}
 }
 
+func TestDamage_DeletedFileIsOnlyAGap(t *testing.T) {
+	trail, file := sealedTrail(t)
+	if err := os.Remove(file); err != nil {
+		t.Fatal(err)
+	}
+	trail.changes.OnDamage = func(_ string, cause error) { t.Errorf("got a report of damage (%v), want none", cause) }
+	if got := read(t, trail, Query{}, nil); got != "gap 0-3 4 5" || trail.Gaps() != 1 {
+		t.Errorf("got %q and %d gaps, want one gap", got, trail.Gaps())
+	}
+}
+
 func TestDamage_RecordsOfAnotherMemberAreVerified(t *testing.T) {
 	healthy, _ := sealedTrail(t)
 	sick := func(ctx context.Context, at Request) (Part, error) {

@@ -184,7 +184,7 @@ func (t *Trail) Gaps() int {
 	if t == nil {
 		return 0
 	}
-	return len(t.changes.gaps())
+	return len(t.changes.gaps()) + t.changes.countDamaged()
 }
 
 // Waiting returns how long the current call of Changed or Restored has waited for the disk. It returns

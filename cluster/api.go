@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -69,6 +70,9 @@ func (n *Node) Operate(ctx context.Context, o Operation) (string, error) {
 func (n *Node) Retention() time.Duration {
 	return n.housekeeper.retention()
 }
+
+// Alarms returns the node's alarms, to which its owner may add.
+func (n *Node) Alarms() *commitlog.Alarms { return n.alarms }
 
 // QueueBudget returns the budget of the commands that wait to be proposed, for metrics.
 func (n *Node) QueueBudget() *work.Budget { return n.proposer.queue.Budget }

@@ -95,12 +95,7 @@ const diskInterval = 500 * time.Millisecond
 // finds out whether the other voters' disks are full, and a node without a leader how long an election takes on them.
 func (h *health) watchDisks() {
 	for isRunning := true; isRunning; isRunning = wait.Sleep(h.ctx, diskInterval) {
-		if h.isDiskLow() {
-			h.alarms.Raise(commitlog.AlarmDiskFull, fmt.Sprintf("The disk of the data directory has less than %d MiB free, which is the reserve for "+
-				"changes that take access away. Delete other files, or enlarge the disk.", h.cfg.MinFreeDisk>>20))
-		} else {
-			h.alarms.Clear(commitlog.AlarmDiskFull)
-		}
+		h.updateDiskAlarms()
 		var others []voterDisk
 		if h.IsLeader() || !h.HasLeader() {
 			others = h.readVoterDisks()
@@ -110,6 +105,19 @@ func (h *health) watchDisks() {
 			h.log.Warn("set the election timeout", "err", err)
 		}
 	}
+}
+
+// lowDiskBytes is the free space below which a disk needs attention, unless half of it is free.
+const lowDiskBytes = 2_000_000_000
+
+// updateDiskAlarms raises or clears the alarms about the free space of this node's disk.
+func (h *health) updateDiskAlarms() {
+	isFull := h.isDiskLow()
+	h.alarms.Set(commitlog.AlarmDiskFull, isFull, fmt.Sprintf("The disk of the data directory has less than %d MiB free, which is the reserve for "+
+		"changes that take access away. Delete other files, or enlarge the disk.", h.cfg.MinFreeDisk>>20))
+	free, size, err := h.disk.Free()
+	h.alarms.Set(commitlog.AlarmDiskLow, !isFull && err == nil && free < min(lowDiskBytes, size/2),
+		fmt.Sprintf("The disk of the data directory has only %d MiB free. Delete other files, or enlarge the disk.", free>>20))
 }
 
 // electionLatency returns how long a synced write takes on the slowest disk that this node needs to win an election.

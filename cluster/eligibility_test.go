@@ -12,7 +12,7 @@ import (
 )
 
 // testCause is a cause of restrictions that the node never lifts itself.
-const testCause commitlog.AlarmCause = "test"
+const testCause commitlog.Cause = "test"
 
 // except returns ids without the given ones.
 func except(ids []string, omitted ...string) []string {

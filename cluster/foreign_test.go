@@ -13,7 +13,7 @@ import (
 )
 
 // alarmText returns the text of n's alarm with the given cause, or "" if it is not active.
-func alarmText(n *Node, cause commitlog.AlarmCause) string {
+func alarmText(n *Node, cause commitlog.Cause) string {
 	for _, a := range n.alarms.Active() {
 		if a.Cause == cause {
 			return a.Detail

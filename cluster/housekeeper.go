@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // housekeeper keeps the log and the store from growing without a limit.
@@ -32,10 +34,12 @@ func (hk *housekeeper) compact() {
 			if hk.isStopping() {
 				return // the snapshot was abandoned because the node stops
 			}
-			hk.log.Error("take snapshot", "err", err)
+			hk.alarms.Raise(commitlog.AlarmSnapshotFailed, fmt.Sprintf("The node cannot shorten its log, so its disk fills up (%v).", err))
 			if !wait.Sleep(hk.ctx, snapshotRetryInterval) {
 				return
 			}
 		}
+		// A snapshot from the leader may have made the next attempt needless.
+		hk.alarms.Clear(commitlog.AlarmSnapshotFailed)
 	}
 }

@@ -27,7 +27,7 @@ type leadership struct {
 
 	mu sync.Mutex
 	// reasons holds the causes that keep the node from leading. Guarded by mu.
-	reasons map[commitlog.AlarmCause]bool
+	reasons map[commitlog.Cause]bool
 	// restricted is notified when a reason is added.
 	restricted wait.Signal
 }
@@ -36,21 +36,21 @@ type leadership struct {
 const lastResortTimeouts = 3
 
 // restrict adds the reason with the given cause. Callers may repeat the call.
-func (ld *leadership) restrict(cause commitlog.AlarmCause) {
+func (ld *leadership) restrict(cause commitlog.Cause) {
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
 	if ld.reasons[cause] {
 		return
 	}
 	if ld.reasons == nil {
-		ld.reasons = map[commitlog.AlarmCause]bool{}
+		ld.reasons = map[commitlog.Cause]bool{}
 	}
 	ld.reasons[cause] = true
 	ld.restricted.Notify()
 }
 
 // lift removes the reason with the given cause, if there is one.
-func (ld *leadership) lift(cause commitlog.AlarmCause) {
+func (ld *leadership) lift(cause commitlog.Cause) {
 	ld.mu.Lock()
 	defer ld.mu.Unlock()
 	delete(ld.reasons, cause)

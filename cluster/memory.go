@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/wait"
+	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -96,6 +97,7 @@ type voterMemory struct {
 func (mem *memory) watchMemory() {
 	for isRunning := true; isRunning; isRunning = wait.Sleep(mem.ctx, memoryInterval) {
 		mem.measureMemory()
+		mem.updateAlarms()
 		mem.fullest.Store(mem.fullestVoter())
 		mem.ledger.Expire()
 	}
@@ -131,6 +133,16 @@ func (mem *memory) measureMemory() {
 		// If checkFit returns an error, it has already failed the node.
 		_ = mem.checkFit()
 	}
+}
+
+// updateAlarms raises or clears the alarms about this node's memory. Only a voter's memory limits the writes.
+func (mem *memory) updateAlarms() {
+	u := mem.memoryUse()
+	isFull := mem.refusesData(u) && mem.hasVote()
+	found := fmt.Sprintf("The data takes %.0f %% of the node's memory", 100*u.Share())
+	const advice = " Delete data, or raise --memory-limit."
+	mem.alarms.Set(commitlog.AlarmStoreFull, isFull, found+", so writes that add data can fail."+advice)
+	mem.alarms.Set(commitlog.AlarmMemoryLow, !isFull && u.Share() >= shortMemory, found+"."+advice)
 }
 
 // refusesData reports whether the leader may refuse new data because of a voter that uses u. It does so

@@ -3,7 +3,10 @@ package cluster
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
+
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 const (
@@ -103,7 +106,8 @@ func (ld *leadership) handOver() {
 // isFinalSnapshotDue reports whether a snapshot is safe and worthwhile now, and may end before the deadline.
 func (n *Node) isFinalSnapshotDue(deadline time.Time) bool {
 	// A snapshot replaces the log by the content of the memory, which an unhealthy node must not trust.
-	isHealthy := n.Err() == nil && n.Ready() && len(n.alarms.Active()) == 0 && !n.leadership.isRestricted()
+	isSerious := func(a commitlog.Alarm) bool { return a.Cause.Kind().BlocksRestarts }
+	isHealthy := n.Err() == nil && n.Ready() && !slices.ContainsFunc(n.alarms.Active(), isSerious) && !n.leadership.isRestricted()
 	logBytes := n.disk.Log.BytesSinceSnapshot()
 	if !isHealthy || logBytes < minFinalLogBytes {
 		return false

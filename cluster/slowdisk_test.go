@@ -146,7 +146,7 @@ func (c *slowCluster) requireSameLeader(t *testing.T, term uint64) {
 	}
 }
 
-func isAlarmActive(n *Node, cause commitlog.AlarmCause) bool {
+func isAlarmActive(n *Node, cause commitlog.Cause) bool {
 	return slices.ContainsFunc(n.Status().Alarms, func(a commitlog.Alarm) bool { return a.Cause == cause })
 }
 

@@ -1,41 +1,44 @@
 package commitlog
 
-// An Alarm says that a node is running but unhealthy, and needs an operator's attention.
+// An Alarm is a Problem that only the node itself can find, such as one of its disk. Nodes report their alarms to each other.
 type Alarm struct {
-	Cause AlarmCause
+	Cause Cause
 	// Detail says what the node has found and what the operator should do, in whole sentences.
 	Detail string
 }
 
-// AlarmCause is the kind of an Alarm. Its values appear in the cluster's status, in metrics and in the runbook.
-type AlarmCause string
-
 // These are the causes of alarms.
 const (
 	// AlarmClockWrong means that the node's wall clock differs from the voters' clocks, or is far behind the watermark.
-	AlarmClockWrong AlarmCause = "clock_wrong"
+	AlarmClockWrong Cause = "clock_wrong"
 	// AlarmDamagedFile means that the node has found damage in one of its files.
-	AlarmDamagedFile AlarmCause = "damaged_file"
+	AlarmDamagedFile Cause = "damaged_file"
 	// AlarmSlowDisk means that the node's disk hangs, or syncs far too slowly.
-	AlarmSlowDisk AlarmCause = "slow_disk"
+	AlarmSlowDisk Cause = "slow_disk"
 	// AlarmDiskFull means that the node's free disk space is below its reserve.
-	AlarmDiskFull AlarmCause = "disk_full"
+	AlarmDiskFull Cause = "disk_full"
 	// AlarmForeignNode means that a node of another cluster or generation answers at a member's address.
-	AlarmForeignNode AlarmCause = "foreign_node"
+	AlarmForeignNode Cause = "foreign_node"
 	// AlarmNoAgreement means that a round of hashes has found wrong data, but no majority of the voters has said which node is wrong.
-	AlarmNoAgreement AlarmCause = "no_agreement"
+	AlarmNoAgreement Cause = "no_agreement"
 	// AlarmLostWrites means that the database has lost acknowledged commits, and has not been recovered yet.
-	AlarmLostWrites AlarmCause = "lost_writes"
+	AlarmLostWrites Cause = "lost_writes"
 	// AlarmNoStandby means that commits wait for a synchronous standby of the database, or that it no longer has one.
-	AlarmNoStandby AlarmCause = "no_standby"
+	AlarmNoStandby Cause = "no_standby"
 	// AlarmDamagedTenant means that the node has closed a tenant, because it cannot read its data in the database.
-	AlarmDamagedTenant AlarmCause = "damaged_tenant"
+	AlarmDamagedTenant Cause = "damaged_tenant"
+	// AlarmDiskLow means that the node's disk will soon be full.
+	AlarmDiskLow Cause = "disk_low"
+	// AlarmSnapshotFailed means that the node cannot write a snapshot, so its log grows.
+	AlarmSnapshotFailed Cause = "snapshot_failed"
+	// AlarmMemoryLow means that the data takes half of the node's memory.
+	AlarmMemoryLow Cause = "memory_low"
+	// AlarmStoreFull means that writes which add data fail, because the node has too little memory.
+	AlarmStoreFull Cause = "store_full"
+	// AlarmReloadFailed means that the node cannot load its keys file or its certificates.
+	AlarmReloadFailed Cause = "reload_failed"
+	// AlarmCredentialExpires means that a certificate, an authority or a key of the node expires soon.
+	AlarmCredentialExpires Cause = "credential_expires"
+	// AlarmAuditShort means that the audit trail has reached its size, and covers less time than it should.
+	AlarmAuditShort Cause = "audit_short"
 )
-
-// AlarmCauses returns all causes of alarms.
-func AlarmCauses() []AlarmCause {
-	return []AlarmCause{
-		AlarmClockWrong, AlarmDamagedFile, AlarmSlowDisk, AlarmDiskFull,
-		AlarmForeignNode, AlarmNoAgreement, AlarmLostWrites, AlarmNoStandby, AlarmDamagedTenant,
-	}
-}

@@ -14,19 +14,19 @@ type Alarms struct {
 
 	mu sync.Mutex
 	// details holds the text of each active alarm. Guarded by mu.
-	details map[AlarmCause]string
+	details map[Cause]string
 	// raised counts how often each alarm has become active. Guarded by mu.
-	raised map[AlarmCause]uint64
+	raised map[Cause]uint64
 }
 
 // NewAlarms returns a set without alarms, which logs their beginning and their end.
 func NewAlarms(log *slog.Logger) *Alarms {
-	return &Alarms{log: log, details: map[AlarmCause]string{}, raised: map[AlarmCause]uint64{}}
+	return &Alarms{log: log, details: map[Cause]string{}, raised: map[Cause]uint64{}}
 }
 
 // Raise activates the alarm with the given cause, or replaces its text. It logs the alarm unless
 // it was already active, so callers may repeat the call while the cause lasts.
-func (a *Alarms) Raise(cause AlarmCause, detail string) {
+func (a *Alarms) Raise(cause Cause, detail string) {
 	a.mu.Lock()
 	_, wasActive := a.details[cause]
 	a.details[cause] = strings.ToValidUTF8(detail, "?")
@@ -34,13 +34,17 @@ func (a *Alarms) Raise(cause AlarmCause, detail string) {
 		a.raised[cause]++
 	}
 	a.mu.Unlock()
-	if !wasActive {
+	switch {
+	case wasActive:
+	case cause.Kind().Severity == Warning:
+		a.log.Warn("an alarm is active", "cause", cause, "detail", detail)
+	default:
 		a.log.Error("an alarm is active", "cause", cause, "detail", detail)
 	}
 }
 
 // Clear ends the alarm with the given cause, if it is active.
-func (a *Alarms) Clear(cause AlarmCause) {
+func (a *Alarms) Clear(cause Cause) {
 	a.mu.Lock()
 	_, wasActive := a.details[cause]
 	delete(a.details, cause)
@@ -51,7 +55,7 @@ func (a *Alarms) Clear(cause AlarmCause) {
 }
 
 // Set works like Raise if isActive is set, and otherwise like Clear.
-func (a *Alarms) Set(cause AlarmCause, isActive bool, detail string) {
+func (a *Alarms) Set(cause Cause, isActive bool, detail string) {
 	if isActive {
 		a.Raise(cause, detail)
 	} else {
@@ -74,7 +78,7 @@ func (a *Alarms) Active() []Alarm {
 }
 
 // TimesRaised returns how often each alarm has become active since the node started.
-func (a *Alarms) TimesRaised() map[AlarmCause]uint64 {
+func (a *Alarms) TimesRaised() map[Cause]uint64 {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return maps.Clone(a.raised)

@@ -30,7 +30,7 @@ type Health struct {
 	// Alarms lists what is wrong with this node.
 	Alarms []Alarm
 	// AlarmsRaised says how often each alarm has become active since the node started.
-	AlarmsRaised map[AlarmCause]uint64
+	AlarmsRaised map[Cause]uint64
 }
 
 // These are the states of a node that uses a database instead of Raft.

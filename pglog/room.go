@@ -21,6 +21,16 @@ func (l *Log) room() admission.Memory {
 	return admission.Memory{Used: l.usage.size.Load(), Capacity: limit / 100 * percent, Node: "the smallest node"}
 }
 
+// FullTenant returns a tenant in this node's memory that is so large that its writes may be refused, or "" if there is none.
+func (n *Node) FullTenant() string {
+	for l := range n.loaded() {
+		if room := l.room(); room.Capacity > 0 && room.Used+min(2*store.MaxCommandBytes, room.Capacity/10) >= room.MaxShare() {
+			return l.tenant
+		}
+	}
+	return ""
+}
+
 // admit refuses the commands for which there is no room, and returns the others with their growth in
 // bytes. It runs just before the append, so each node can exceed the room by one entry at most.
 func (l *Log) admit(proposals []*proposal) (admitted []*proposal, growth int64) {

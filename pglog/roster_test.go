@@ -26,7 +26,7 @@ func pauseHeartbeats(n *Node) (resume func()) {
 	return n.roster.mu.Unlock
 }
 
-func hasAlarm(n *Node, cause commitlog.AlarmCause) bool {
+func hasAlarm(n *Node, cause commitlog.Cause) bool {
 	for _, a := range n.Health().Alarms {
 		if a.Cause == cause {
 			return true

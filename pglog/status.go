@@ -33,6 +33,9 @@ func (n *Node) Health() commitlog.Health {
 	return s
 }
 
+// Alarms returns the node's alarms, to which its owner may add.
+func (n *Node) Alarms() *commitlog.Alarms { return n.alarms }
+
 func (n *Node) state() string {
 	if n.HasLeader() {
 		return commitlog.StateConnected

@@ -29,6 +29,7 @@ type backend interface {
 	// NoteRequest is the value of guard.Config.NoteRequest.
 	NoteRequest()
 	JoinError() error
+	Alarms() *commitlog.Alarms
 	KeysChanged(change string)
 	AuditShortfalls() map[string]audit.Shortfall
 	BackupRecord() []byte
@@ -43,6 +44,10 @@ type backend interface {
 	Announce(ctx context.Context, addr string)
 	// collect sends the metrics that the other backend does not have.
 	collect(w metricWriter)
+	// problems returns the problems that the other backend does not have, except alarms. It does not wait.
+	problems() []commitlog.Problem
+	// updateAlarms renews the alarms that the node does not raise by itself.
+	updateAlarms()
 	// forwardsWrites reports whether another node commits the writes that this one receives.
 	forwardsWrites() bool
 	// runBackups makes scheduled backups until ctx ends.
@@ -61,6 +66,28 @@ func (b raftBackend) upstream() commitlog.Upstream     { return commitlog.Leader
 func (b raftBackend) NoteRequest()                     {}
 func (b raftBackend) Announce(context.Context, string) {}
 func (b raftBackend) collect(w metricWriter)           { w.raft(b.Status()) }
+
+func (b raftBackend) updateAlarms() {}
+
+func (b raftBackend) problems() (list []commitlog.Problem) {
+	s := b.Status()
+	if s.Leader == "" {
+		list = append(list, newProblem(commitlog.ProblemNoLeader, s.NodeID, "The node knows no leader, so its writes fail."))
+	}
+	if countVoters(s) == 2 {
+		list = append(list, newProblem(commitlog.ProblemTwoVoters, "", "The cluster has two voters, and stops if either fails. Add a third one."))
+	}
+	return list
+}
+
+func countVoters(s cluster.Status) (voters int) {
+	for _, m := range s.Members {
+		if m.Voter {
+			voters++
+		}
+	}
+	return voters
+}
 
 func (b raftBackend) runBackups(ctx context.Context, s *Server, service *authz.Service) {
 	c := &s.config

@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/api/openfga"
 	"github.com/pemba-authz/pemba/api/spicedb"
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/system"
@@ -191,6 +192,8 @@ type Config struct {
 	newGuard func(guard.Config) *guard.Server
 	// liveHeap lets tests replace gc.LiveHeap.
 	liveHeap func() int64
+	// changeCluster, if set, lets tests replace the disk, the clocks and the memory of a Raft node.
+	changeCluster func(*cluster.Config)
 }
 
 // A Playground is a page of the console on which people edit and test validation files.

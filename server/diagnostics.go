@@ -74,7 +74,7 @@ func appendSettings(text []byte, prefix string, config reflect.Value) []byte {
 // harmlessLabels lists the labels of metrics whose values come from the program, or name the node.
 var harmlessLabels = []string{
 	"cause", "cluster_id", "code", "credential", "decision", "files", "kind", "limit", "log", "method", "node_id",
-	"pool", "port", "reason", "result", "service", "state", "version", "voter",
+	"pool", "port", "reason", "result", "service", "severity", "state", "version", "voter",
 }
 
 // metricsText returns the metrics in Prometheus's text format. It replaces the values of other labels than

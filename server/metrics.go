@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"maps"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -30,6 +29,7 @@ import (
 type metricSources struct {
 	server   *Server
 	node     backend
+	judge    *judge
 	guard    *guard.Server
 	service  *authz.Service
 	checker  *check.Checker
@@ -52,6 +52,7 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
 	e.node(m.node.Health(), m.service.Serving(), m.server.config.Version)
+	e.problems(m.judge.problems(context.Background(), m.node.Nodes(context.Background())))
 	m.node.collect(e)
 	e.audit(m.node.AuditShortfalls())
 	e.syncs(m.service.OldestSyncs(context.Background()))
@@ -196,8 +197,11 @@ func (w metricWriter) node(s commitlog.Health, isServing bool, version string) {
 	w.gauge("pemba_ready", "1 if the node can answer requests.", boolValue(isServing))
 	w.gauge("pemba_audit_gaps", "Places in the node's audit trail where changes are missing.", float64(s.AuditGaps))
 	w.gauge("pemba_memory_used_bytes", "Memory that counts towards the limit.", float64(s.Memory.Used))
-	w.gauge("pemba_memory_limit_bytes", "Maximum memory of the node; from 65 % on, a Raft cluster accepts no new data.", float64(s.Memory.Limit))
-	w.alarms(s.Alarms, s.AlarmsRaised)
+	w.gauge("pemba_memory_limit_bytes", "Maximum memory of the node.", float64(s.Memory.Limit))
+	for _, kind := range commitlog.AlarmKinds() {
+		w.counter("pemba_alarms_raised_total", "Alarms that have become active, also those that ended between two scrapes.",
+			s.AlarmsRaised[kind.Cause], "cause", string(kind.Cause))
+	}
 }
 
 var raftStates = []string{"leader", "follower", "candidate", "shutdown"}
@@ -207,12 +211,7 @@ func (w metricWriter) raft(s cluster.Status) {
 	for _, state := range raftStates {
 		w.gauge("pemba_raft_state", "1 for the node's current Raft state.", boolValue(strings.EqualFold(s.State, state)), "state", state)
 	}
-	voters := 0
-	for _, m := range s.Members {
-		if m.Voter {
-			voters++
-		}
-	}
+	voters := countVoters(s)
 	const members = "Members of the cluster, as the node sees it."
 	w.gauge("pemba_raft_members", members, float64(voters), "voter", "true")
 	w.gauge("pemba_raft_members", members, float64(len(s.Members)-voters), "voter", "false")
@@ -244,12 +243,23 @@ func (w metricWriter) database(a pglog.Activity) {
 	w.counter("pemba_database_failures_total", "Statements that have failed, or whose outcome is unknown.", a.Failures)
 }
 
-// alarms sends a sample for every cause, so that an alert can tell a healthy node from a missing metric.
-func (w metricWriter) alarms(active []commitlog.Alarm, raised map[commitlog.AlarmCause]uint64) {
-	for _, cause := range commitlog.AlarmCauses() {
-		isActive := slices.ContainsFunc(active, func(a commitlog.Alarm) bool { return a.Cause == cause })
-		w.gauge("pemba_alarm", "1 while the node has an alarm with this cause; the runbook has an entry for each.", boolValue(isActive), "cause", string(cause))
-		w.counter("pemba_alarms_raised_total", "Alarms that have become active, also those that ended between two scrapes.", raised[cause], "cause", string(cause))
+// problems sends a sample for each problem, and one of 0 for each cause without any. Thus an alert can tell a healthy
+// cluster from a missing metric.
+func (w metricWriter) problems(list []commitlog.Problem) {
+	values, isActive := map[commitlog.Problem]float64{}, map[commitlog.Cause]bool{}
+	for _, p := range list {
+		// Problems that differ only in their text share a series.
+		p.Detail = ""
+		values[p], isActive[p.Cause] = 1, true
+	}
+	for _, kind := range commitlog.Kinds() {
+		if !isActive[kind.Cause] {
+			values[commitlog.Problem{Kind: kind}] = 0
+		}
+	}
+	for p, value := range values {
+		w.gauge("pemba_problem", `1 for each problem that "pemba cluster status" lists, also those of other nodes; the runbook has an entry for each cause.`,
+			value, "cause", string(p.Cause), "severity", string(p.Severity), "node_id", p.Node, "tenant", p.Tenant)
 	}
 }
 

@@ -266,6 +266,9 @@ func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor
 	if err := s.configureCluster(&c, listener.Addr().String()); err != nil {
 		return nil, err
 	}
+	if config.changeCluster != nil {
+		config.changeCluster(&c)
+	}
 	start := cluster.Start
 	if c.RaftAddr == "" {
 		listener.Close()
@@ -406,8 +409,10 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	guardServer := c.newGuard(guardConfig)
 	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(guardServer.ServeHealth),
 		Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
+	verdict := &judge{node: node, service: service, backup: c.Backup}
 	nativeConfig := native.Config{
 		Service: service, Node: node, Version: c.Version, BackupRecord: node.BackupRecord, Diagnose: diagnostics{c, m.metrics}.diagnose,
+		Problems: verdict.problems,
 	}
 	if raft, ok := node.(raftBackend); ok {
 		nativeConfig.Raft = raft
@@ -430,7 +435,9 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	iamLayer.register(guardServer, s.publicAddr())
 
 	// Start to report metrics and health.
-	m.sources.Store(&metricSources{server: s, node: node, guard: guardServer, service: service, checker: checker, iamLayer: iamLayer, heap: heap})
+	s.updateAlarms(node)
+	s.jobs.every(alarmInterval, func() { s.updateAlarms(node) })
+	m.sources.Store(&metricSources{server: s, node: node, judge: verdict, guard: guardServer, service: service, checker: checker, iamLayer: iamLayer, heap: heap})
 	s.jobs.every(healthInterval, updateHealth(service, guardServer))
 	s.jobs.every(heapInterval, func() { heap.check(time.Now(), service, guardServer) })
 

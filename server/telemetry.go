@@ -130,15 +130,8 @@ func (m *monitor) notReady() string {
 		return "the node is starting"
 	case m.serving.Err() != nil:
 		return "the node is stopping"
-	case !sources.service.Ready():
-		if err := sources.node.JoinError(); err != nil {
-			return "the node waits for its cluster: " + err.Error()
-		}
-		return "the node is catching up"
-	case !sources.service.Serving():
-		return "the node has had no contact with " + sources.node.upstream().Name + " for too long"
 	}
-	return ""
+	return sources.judge.whyNotReady()
 }
 
 // spanStarter returns the function with which the authz service starts a child span for one step of

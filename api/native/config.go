@@ -1,9 +1,11 @@
 package native
 
 import (
+	"context"
 	"time"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 // Config configures the native API. Request limits and deadlines are configured in package guard.
@@ -18,6 +20,10 @@ type Config struct {
 
 	// Version is shown by ClusterService.Status.
 	Version string
+
+	// Problems returns the verdict on health for ClusterService.Status, for the caller of ctx. nodes is the result of
+	// Node.Nodes, or nil if the caller asks only about this node. Without it, the status lists no problems.
+	Problems func(ctx context.Context, nodes []commitlog.NodeStatus) []commitlog.Problem
 
 	// BackupRecord returns the encoded backup.State of the cluster. It is nil if no backups are
 	// scheduled.

@@ -25,6 +25,8 @@ type clusterServer struct {
 	version      string
 	backupRecord func() []byte // see Config.BackupRecord
 	diagnose     DiagnoseFunc  // see Config.Diagnose
+	// problems is Config.Problems.
+	problems func(context.Context, []commitlog.NodeStatus) []commitlog.Problem
 	// backups has one place for each caller.
 	backups *work.Budget
 }
@@ -55,6 +57,7 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 		addRaftStatus(reply, s.raft.Status())
 	}
 	if !r.GetNodes() && !r.GetHash() {
+		reply.Problems = s.protoProblems(ctx, nil)
 		return reply, nil
 	}
 	for _, found := range s.service.OldestSyncs(ctx) {
@@ -65,6 +68,7 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 	if err != nil {
 		return nil, err
 	}
+	reply.Problems = s.protoProblems(ctx, nodes)
 	for _, n := range nodes {
 		out := protoNode(n)
 		if n.Keys.Digest != "" {
@@ -121,6 +125,17 @@ func (s *clusterServer) backupStatus() *pembav1.BackupStatus {
 		return &pembav1.BackupStatus{Error: state.Error}
 	}
 	return nil
+}
+
+func (s *clusterServer) protoProblems(ctx context.Context, nodes []commitlog.NodeStatus) (messages []*pembav1.Problem) {
+	if s.problems == nil {
+		return nil
+	}
+	for _, p := range s.problems(ctx, nodes) {
+		messages = append(messages,
+			&pembav1.Problem{Cause: string(p.Cause), Severity: string(p.Severity), NodeId: p.Node, Detail: p.Detail, BlocksRestarts: p.BlocksRestarts})
+	}
+	return messages
 }
 
 func protoAlarms(alarms []commitlog.Alarm) []*pembav1.Alarm {

@@ -167,7 +167,7 @@ func alarmsOut(alarms []commitlog.Alarm) []*nodev1.Alarm {
 func alarmsIn(messages []*nodev1.Alarm) []commitlog.Alarm {
 	var alarms []commitlog.Alarm
 	for _, m := range messages {
-		alarms = append(alarms, commitlog.Alarm{Cause: commitlog.AlarmCause(m.GetCause()), Detail: m.GetDetail()})
+		alarms = append(alarms, commitlog.Alarm{Cause: commitlog.Cause(m.GetCause()), Detail: m.GetDetail()})
 	}
 	return alarms
 }

@@ -174,7 +174,8 @@ func TestBundle_SaysWhatASickClusterDoesNotReturn(t *testing.T) {
 		hanging := serve(nil)
 		alarms := []*pb.Alarm{{Cause: "damaged_tenant", Detail: `The tenant "planted" is damaged. Run "pemba cluster status".`}}
 		first := serve(&pb.StatusResponse{
-			NodeId: "../n1", Alarms: alarms, Backup: &pb.BackupStatus{Error: "put s3://user:planted@bucket: denied"},
+			Problems: []*pb.Problem{{Cause: "sync_late", Detail: `The sync "planted" is late.`}},
+			NodeId:   "../n1", Alarms: alarms, Backup: &pb.BackupStatus{Error: "put s3://user:planted@bucket: denied"},
 			Nodes: []*pb.NodeStatus{
 				{Id: "../n1", Alarms: alarms}, {Id: "n2", ClientAddress: hanging},
 				{Id: "n3", Problem: "it is away"}, {Id: "n4", ClientAddress: "192.0.2.1:50051"},

@@ -52,7 +52,7 @@ func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
 	})
 }
 
-func TestStatus_ReportsAlarmsAndUnreachableMembers(t *testing.T) {
+func TestStatus_ShowsTheProblemsThatTheNodeLists(t *testing.T) {
 	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		serve := func(r *pb.StatusResponse) string {
 			l := virtualnet.Listen(t)
@@ -62,27 +62,26 @@ func TestStatus_ReportsAlarmsAndUnreachableMembers(t *testing.T) {
 			t.Cleanup(s.Stop)
 			return l.Addr().String()
 		}
-		alarms := []*pb.Alarm{{Cause: "slow_disk", Detail: "A sync took 3s."}}
-		sick, alone, unreachable := healthyStatus(), healthyStatus(), healthyStatus()
-		sick.Nodes[1].Alarms = alarms
-		alone.Nodes = nil
-		alone.Alarms = alarms
-		unreachable.Nodes[1].Problem = "it is away"
+		sick, late, expiring := healthyStatus(), healthyStatus(), healthyStatus()
+		sick.Problems = []*pb.Problem{{Cause: "slow_disk", Severity: "warning", NodeId: "n2", Detail: "A sync took 3s.", BlocksRestarts: true}}
+		late.Problems = []*pb.Problem{{Cause: "sync_late", Severity: "critical"}}
+		expiring.Problems = []*pb.Problem{{Cause: "credential_expires", Severity: "warning", NodeId: "n1"}}
 		for _, c := range []struct {
 			reply       *pb.StatusResponse
 			args        string
 			status      int
 			out, stderr string
 		}{
-			{sick, "", cli.ExitNo, "n2 slow_disk: A sync took 3s.", "node n2 has the alarm slow_disk"},
-			{sick, "--wait", cli.ExitNo, "n2 slow_disk: A sync took 3s.", "node n2 has the alarm slow_disk"},
-			{sick, "--json", cli.ExitNo, `"A sync took 3s."`, "node n2 has the alarm slow_disk"},
-			{sick, "--json --wait", cli.ExitNo, `"slow_disk"`, "node n2 has the alarm slow_disk"},
-			{sick, "--wait --ignore-alarm slow_disk", cli.ExitOK, "n2 slow_disk", ""},
-			{sick, "--ignore-alarm disk_full", cli.ExitNo, "n2 slow_disk", "slow_disk"},
-			{sick, "--ignore-alarm slow", cli.ExitError, "", `no cause "slow"`},
-			{alone, "--alone", cli.ExitNo, "n1 slow_disk: A sync took 3s.", "node n1 has the alarm slow_disk"},
-			{unreachable, "", cli.ExitNo, "it is away", "node n2: it is away"},
+			{sick, "", cli.ExitNo, "slow_disk on n2: A sync took 3s.", "slow_disk on n2"},
+			{sick, "--wait", cli.ExitNo, "slow_disk on n2: A sync took 3s.", "slow_disk on n2"},
+			{sick, "--json", cli.ExitNo, `"A sync took 3s."`, "slow_disk on n2"},
+			{sick, "--json --wait", cli.ExitNo, `"slow_disk"`, "slow_disk on n2"},
+			{sick, "--wait --ignore slow_disk", cli.ExitOK, "slow_disk on n2", ""},
+			{sick, "--ignore disk_full", cli.ExitNo, "slow_disk on n2", "slow_disk"},
+			{sick, "--ignore slow", cli.ExitError, "", `no cause "slow"`},
+			{late, "", cli.ExitNo, "critical  sync_late", "sync_late"},
+			{late, "--wait", cli.ExitOK, "sync_late", ""},
+			{expiring, "", cli.ExitOK, "credential_expires on n1", ""},
 		} {
 			status, out, stderr := pemba("", append([]string{"cluster", "status", "--addr", serve(c.reply)}, strings.Fields(c.args)...)...)
 			if status != c.status || !strings.Contains(out, c.out) || !strings.Contains(stderr, c.stderr) {
@@ -101,7 +100,9 @@ type recoveringServer struct {
 func (a *recoveringServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
 	r := healthyStatus()
 	a.questions--
-	r.Nodes[1].Ready = a.questions < 0
+	if a.questions >= 0 {
+		r.Problems = []*pb.Problem{{Cause: "catching_up", NodeId: "n2", BlocksRestarts: true}}
+	}
 	return r, nil
 }
 
@@ -118,7 +119,7 @@ func TestStatus_WaitsUntilTheClusterIsHealthy(t *testing.T) {
 				timeout = "300ms"
 			}
 			status, out, stderr := pemba("", "cluster", "status", "--wait", "--timeout", timeout, "--addr", l.Addr().String())
-			if status != want || !strings.Contains(out, "leader") || (want == cli.ExitNo) != strings.Contains(stderr, "n2 is not ready") {
+			if status != want || !strings.Contains(out, "leader") || (want == cli.ExitNo) != strings.Contains(stderr, "catching_up on n2") {
 				t.Errorf("status %d, want %d: %s%s", status, want, out, stderr)
 			}
 		}

@@ -141,17 +141,19 @@ func TestRunbook_HasASectionForEachAlert(t *testing.T) {
 	}
 }
 
-func TestRunbook_HasARowForEachAlarm(t *testing.T) {
+func TestRunbook_HasARowForEachProblem(t *testing.T) {
 	text := harness.ReadFile(t, runbook)
-	_, rest, _ := strings.Cut(text, "\n## Alarms\n")
+	_, rest, _ := strings.Cut(text, "\n## Problems\n")
 	section, _, _ := strings.Cut(rest, "\n## ")
-	var got []commitlog.AlarmCause
-	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(section, -1) {
-		got = append(got, commitlog.AlarmCause(row[1]))
+	var got, want []string
+	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) \\|").FindAllStringSubmatch(section, -1) {
+		got = append(got, row[1]+" "+row[2])
 	}
-	slices.Sort(got)
-	if want := slices.Sorted(slices.Values(commitlog.AlarmCauses())); !slices.Equal(got, want) {
-		t.Errorf("got rows for the causes %v, want %v", got, want)
+	for _, kind := range commitlog.Kinds() {
+		want = append(want, string(kind.Cause)+" "+string(kind.Severity))
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got the rows %q, want %q", got, want)
 	}
 }
 

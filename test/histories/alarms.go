@@ -16,7 +16,7 @@ import (
 const alarmTimeout = time.Minute
 
 // hasAlarm reports whether status has an alarm with the given cause.
-func hasAlarm(status *pb.StatusResponse, cause commitlog.AlarmCause) bool {
+func hasAlarm(status *pb.StatusResponse, cause commitlog.Cause) bool {
 	return slices.ContainsFunc(status.GetAlarms(), func(a *pb.Alarm) bool { return a.GetCause() == string(cause) })
 }
 
@@ -30,7 +30,7 @@ func (c *client) checkFalseAlarms(n *node, status *pb.StatusResponse) {
 }
 
 // awaitNoAlarms waits until no node has an alarm, and returns an error if that takes too long. It
-// ignores slow disks, because the disk of a busy test machine can really be slow.
+// ignores slow disks, because the disk of a busy test machine can really be slow, and small disks and memories.
 func (c *cluster) awaitNoAlarms(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(ctx, alarmTimeout)
 	defer cancel()
@@ -41,7 +41,7 @@ func (c *cluster) awaitNoAlarms(ctx context.Context) error {
 				return err
 			}
 			for _, a := range status.GetAlarms() {
-				if a.GetCause() != string(commitlog.AlarmSlowDisk) {
+				if cause := commitlog.Cause(a.GetCause()); cause != commitlog.AlarmSlowDisk && cause.Kind().BlocksRestarts {
 					return fmt.Errorf("node %s still has the alarm %s: %s", n.name(), a.GetCause(), a.GetDetail())
 				}
 			}

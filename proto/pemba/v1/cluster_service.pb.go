@@ -273,7 +273,10 @@ type StatusResponse struct {
 	Alarms []*Alarm `protobuf:"bytes,24,rep,name=alarms,proto3" json:"alarms,omitempty"`
 	// The oldest syncs of the tenants that are in this node's memory and that the caller may use: at
 	// most 100, the oldest first, without their shapes. They are set only together with nodes.
-	Syncs         []*Sync `protobuf:"bytes,25,rep,name=syncs,proto3" json:"syncs,omitempty"`
+	Syncs []*Sync `protobuf:"bytes,25,rep,name=syncs,proto3" json:"syncs,omitempty"`
+	// The node's verdict on health: all that is wrong, including the alarms. It is empty if all is healthy.
+	// The problems of other nodes and of tenants are listed only together with nodes.
+	Problems      []*Problem `protobuf:"bytes,26,rep,name=problems,proto3" json:"problems,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -483,7 +486,97 @@ func (x *StatusResponse) GetSyncs() []*Sync {
 	return nil
 }
 
-// Alarm says that a node is running but unhealthy, and needs an operator's attention.
+func (x *StatusResponse) GetProblems() []*Problem {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+// Problem is something that needs an operator's attention.
+type Problem struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Kind of the problem, such as voter_missing. The runbook has an entry for each cause. Later versions
+	// may add causes.
+	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
+	// How urgent the problem is: critical or warning.
+	Severity string `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"`
+	// ID of the node that has the problem. It is empty for a problem of the whole cluster.
+	NodeId string `protobuf:"bytes,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// What was found, and what the operator should do.
+	Detail string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	// True if a rolling restart must wait until the problem has ended.
+	BlocksRestarts bool `protobuf:"varint,5,opt,name=blocks_restarts,json=blocksRestarts,proto3" json:"blocks_restarts,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Problem) Reset() {
+	*x = Problem{}
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Problem) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Problem) ProtoMessage() {}
+
+func (x *Problem) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Problem.ProtoReflect.Descriptor instead.
+func (*Problem) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Problem) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Problem) GetSeverity() string {
+	if x != nil {
+		return x.Severity
+	}
+	return ""
+}
+
+func (x *Problem) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *Problem) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *Problem) GetBlocksRestarts() bool {
+	if x != nil {
+		return x.BlocksRestarts
+	}
+	return false
+}
+
+// Alarm is a problem that only the node itself can find, such as one of its disk.
 type Alarm struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Kind of the alarm, such as slow_disk. The runbook has an entry for each cause. Later versions
@@ -497,7 +590,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +602,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,7 +615,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{2}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Alarm) GetCause() string {
@@ -554,7 +647,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +659,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +672,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *BackupStatus) GetTime() *timestamppb.Timestamp {
@@ -664,7 +757,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -676,7 +769,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -689,7 +782,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{4}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NodeStatus) GetId() string {
@@ -875,7 +968,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +980,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +993,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{5}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Member) GetId() string {
@@ -933,7 +1026,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -945,7 +1038,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -958,7 +1051,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{6}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{7}
 }
 
 // DiscoverResponse identifies this node.
@@ -1000,7 +1093,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1012,7 +1105,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1025,7 +1118,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DiscoverResponse) GetNodeId() string {
@@ -1132,7 +1225,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1237,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1250,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveNodeRequest) GetId() string {
@@ -1183,7 +1276,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1195,7 +1288,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1208,7 +1301,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{10}
 }
 
 // PromoteNodeRequest names a nonvoter.
@@ -1222,7 +1315,7 @@ type PromoteNodeRequest struct {
 
 func (x *PromoteNodeRequest) Reset() {
 	*x = PromoteNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1234,7 +1327,7 @@ func (x *PromoteNodeRequest) String() string {
 func (*PromoteNodeRequest) ProtoMessage() {}
 
 func (x *PromoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1247,7 +1340,7 @@ func (x *PromoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*PromoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PromoteNodeRequest) GetId() string {
@@ -1266,7 +1359,7 @@ type PromoteNodeResponse struct {
 
 func (x *PromoteNodeResponse) Reset() {
 	*x = PromoteNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1278,7 +1371,7 @@ func (x *PromoteNodeResponse) String() string {
 func (*PromoteNodeResponse) ProtoMessage() {}
 
 func (x *PromoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1291,7 +1384,7 @@ func (x *PromoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*PromoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{12}
 }
 
 // DemoteNodeRequest names a voter.
@@ -1307,7 +1400,7 @@ type DemoteNodeRequest struct {
 
 func (x *DemoteNodeRequest) Reset() {
 	*x = DemoteNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1412,7 @@ func (x *DemoteNodeRequest) String() string {
 func (*DemoteNodeRequest) ProtoMessage() {}
 
 func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1425,7 @@ func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*DemoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DemoteNodeRequest) GetId() string {
@@ -1358,7 +1451,7 @@ type DemoteNodeResponse struct {
 
 func (x *DemoteNodeResponse) Reset() {
 	*x = DemoteNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1463,7 @@ func (x *DemoteNodeResponse) String() string {
 func (*DemoteNodeResponse) ProtoMessage() {}
 
 func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1476,7 @@ func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*DemoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{14}
 }
 
 // TransferLeadershipRequest selects the new leader.
@@ -1397,7 +1490,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1502,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1515,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -1443,7 +1536,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1548,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1561,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1490,7 +1583,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1595,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1608,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *BackupRequest) GetOnlyTenant() string {
@@ -1537,7 +1630,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1549,7 +1642,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1562,7 +1655,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -1583,7 +1676,7 @@ type HoldLevelRequest struct {
 
 func (x *HoldLevelRequest) Reset() {
 	*x = HoldLevelRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1688,7 @@ func (x *HoldLevelRequest) String() string {
 func (*HoldLevelRequest) ProtoMessage() {}
 
 func (x *HoldLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1701,7 @@ func (x *HoldLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLevelRequest.ProtoReflect.Descriptor instead.
 func (*HoldLevelRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{18}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HoldLevelRequest) GetRelease() bool {
@@ -1629,7 +1722,7 @@ type HoldLevelResponse struct {
 
 func (x *HoldLevelResponse) Reset() {
 	*x = HoldLevelResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1641,7 +1734,7 @@ func (x *HoldLevelResponse) String() string {
 func (*HoldLevelResponse) ProtoMessage() {}
 
 func (x *HoldLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1654,7 +1747,7 @@ func (x *HoldLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLevelResponse.ProtoReflect.Descriptor instead.
 func (*HoldLevelResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HoldLevelResponse) GetLevel() int32 {
@@ -1678,7 +1771,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1690,7 +1783,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1703,7 +1796,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DiagnoseRequest) GetDiagnostic() Diagnostic {
@@ -1731,7 +1824,7 @@ type DiagnoseResponse struct {
 
 func (x *DiagnoseResponse) Reset() {
 	*x = DiagnoseResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +1836,7 @@ func (x *DiagnoseResponse) String() string {
 func (*DiagnoseResponse) ProtoMessage() {}
 
 func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +1849,7 @@ func (x *DiagnoseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseResponse.ProtoReflect.Descriptor instead.
 func (*DiagnoseResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{21}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DiagnoseResponse) GetData() []byte {
@@ -1778,7 +1871,7 @@ type ResetTimeRequest struct {
 
 func (x *ResetTimeRequest) Reset() {
 	*x = ResetTimeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1883,7 @@ func (x *ResetTimeRequest) String() string {
 func (*ResetTimeRequest) ProtoMessage() {}
 
 func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1896,7 @@ func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTimeRequest.ProtoReflect.Descriptor instead.
 func (*ResetTimeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ResetTimeRequest) GetConfirm() *durationpb.Duration {
@@ -1831,7 +1924,7 @@ type ResetTimeResponse struct {
 
 func (x *ResetTimeResponse) Reset() {
 	*x = ResetTimeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1843,7 +1936,7 @@ func (x *ResetTimeResponse) String() string {
 func (*ResetTimeResponse) ProtoMessage() {}
 
 func (x *ResetTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1856,7 +1949,7 @@ func (x *ResetTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResetTimeResponse.ProtoReflect.Descriptor instead.
 func (*ResetTimeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{23}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ResetTimeResponse) GetTime() *timestamppb.Timestamp {
@@ -1904,7 +1997,7 @@ type Revived struct {
 
 func (x *Revived) Reset() {
 	*x = Revived{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1916,7 +2009,7 @@ func (x *Revived) String() string {
 func (*Revived) ProtoMessage() {}
 
 func (x *Revived) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1929,7 +2022,7 @@ func (x *Revived) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revived.ProtoReflect.Descriptor instead.
 func (*Revived) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Revived) GetTenant() string {
@@ -1967,7 +2060,7 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x1epemba/v1/cluster_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1bpemba/v1/sync_service.proto\"9\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\bR\x05nodes\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\bR\x04hash\"\xa5\a\n" +
+	"\x04hash\x18\x02 \x01(\bR\x04hash\"\xd4\a\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12)\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x13.pemba.v1.NodeStateR\x05state\x12\x14\n" +
@@ -1996,7 +2089,14 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"level_held\x18\x16 \x01(\bR\tlevelHeld\x12.\n" +
 	"\x06backup\x18\x17 \x01(\v2\x16.pemba.v1.BackupStatusR\x06backup\x12'\n" +
 	"\x06alarms\x18\x18 \x03(\v2\x0f.pemba.v1.AlarmR\x06alarms\x12$\n" +
-	"\x05syncs\x18\x19 \x03(\v2\x0e.pemba.v1.SyncR\x05syncs\"5\n" +
+	"\x05syncs\x18\x19 \x03(\v2\x0e.pemba.v1.SyncR\x05syncs\x12-\n" +
+	"\bproblems\x18\x1a \x03(\v2\x11.pemba.v1.ProblemR\bproblems\"\x95\x01\n" +
+	"\aProblem\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x1a\n" +
+	"\bseverity\x18\x02 \x01(\tR\bseverity\x12\x17\n" +
+	"\anode_id\x18\x03 \x01(\tR\x06nodeId\x12\x16\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\x12'\n" +
+	"\x0fblocks_restarts\x18\x05 \x01(\bR\x0eblocksRestarts\"5\n" +
 	"\x05Alarm\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\"s\n" +
@@ -2143,83 +2243,85 @@ func file_pemba_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: pemba.v1.NodeState
 	(Diagnostic)(0),                    // 1: pemba.v1.Diagnostic
 	(*StatusRequest)(nil),              // 2: pemba.v1.StatusRequest
 	(*StatusResponse)(nil),             // 3: pemba.v1.StatusResponse
-	(*Alarm)(nil),                      // 4: pemba.v1.Alarm
-	(*BackupStatus)(nil),               // 5: pemba.v1.BackupStatus
-	(*NodeStatus)(nil),                 // 6: pemba.v1.NodeStatus
-	(*Member)(nil),                     // 7: pemba.v1.Member
-	(*DiscoverRequest)(nil),            // 8: pemba.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 9: pemba.v1.DiscoverResponse
-	(*RemoveNodeRequest)(nil),          // 10: pemba.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 11: pemba.v1.RemoveNodeResponse
-	(*PromoteNodeRequest)(nil),         // 12: pemba.v1.PromoteNodeRequest
-	(*PromoteNodeResponse)(nil),        // 13: pemba.v1.PromoteNodeResponse
-	(*DemoteNodeRequest)(nil),          // 14: pemba.v1.DemoteNodeRequest
-	(*DemoteNodeResponse)(nil),         // 15: pemba.v1.DemoteNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 16: pemba.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 17: pemba.v1.TransferLeadershipResponse
-	(*BackupRequest)(nil),              // 18: pemba.v1.BackupRequest
-	(*BackupResponse)(nil),             // 19: pemba.v1.BackupResponse
-	(*HoldLevelRequest)(nil),           // 20: pemba.v1.HoldLevelRequest
-	(*HoldLevelResponse)(nil),          // 21: pemba.v1.HoldLevelResponse
-	(*DiagnoseRequest)(nil),            // 22: pemba.v1.DiagnoseRequest
-	(*DiagnoseResponse)(nil),           // 23: pemba.v1.DiagnoseResponse
-	(*ResetTimeRequest)(nil),           // 24: pemba.v1.ResetTimeRequest
-	(*ResetTimeResponse)(nil),          // 25: pemba.v1.ResetTimeResponse
-	(*Revived)(nil),                    // 26: pemba.v1.Revived
-	(*durationpb.Duration)(nil),        // 27: google.protobuf.Duration
-	(*Sync)(nil),                       // 28: pemba.v1.Sync
-	(*timestamppb.Timestamp)(nil),      // 29: google.protobuf.Timestamp
+	(*Problem)(nil),                    // 4: pemba.v1.Problem
+	(*Alarm)(nil),                      // 5: pemba.v1.Alarm
+	(*BackupStatus)(nil),               // 6: pemba.v1.BackupStatus
+	(*NodeStatus)(nil),                 // 7: pemba.v1.NodeStatus
+	(*Member)(nil),                     // 8: pemba.v1.Member
+	(*DiscoverRequest)(nil),            // 9: pemba.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 10: pemba.v1.DiscoverResponse
+	(*RemoveNodeRequest)(nil),          // 11: pemba.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 12: pemba.v1.RemoveNodeResponse
+	(*PromoteNodeRequest)(nil),         // 13: pemba.v1.PromoteNodeRequest
+	(*PromoteNodeResponse)(nil),        // 14: pemba.v1.PromoteNodeResponse
+	(*DemoteNodeRequest)(nil),          // 15: pemba.v1.DemoteNodeRequest
+	(*DemoteNodeResponse)(nil),         // 16: pemba.v1.DemoteNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 17: pemba.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 18: pemba.v1.TransferLeadershipResponse
+	(*BackupRequest)(nil),              // 19: pemba.v1.BackupRequest
+	(*BackupResponse)(nil),             // 20: pemba.v1.BackupResponse
+	(*HoldLevelRequest)(nil),           // 21: pemba.v1.HoldLevelRequest
+	(*HoldLevelResponse)(nil),          // 22: pemba.v1.HoldLevelResponse
+	(*DiagnoseRequest)(nil),            // 23: pemba.v1.DiagnoseRequest
+	(*DiagnoseResponse)(nil),           // 24: pemba.v1.DiagnoseResponse
+	(*ResetTimeRequest)(nil),           // 25: pemba.v1.ResetTimeRequest
+	(*ResetTimeResponse)(nil),          // 26: pemba.v1.ResetTimeResponse
+	(*Revived)(nil),                    // 27: pemba.v1.Revived
+	(*durationpb.Duration)(nil),        // 28: google.protobuf.Duration
+	(*Sync)(nil),                       // 29: pemba.v1.Sync
+	(*timestamppb.Timestamp)(nil),      // 30: google.protobuf.Timestamp
 }
 var file_pemba_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.v1.StatusResponse.state:type_name -> pemba.v1.NodeState
-	27, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
-	7,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
-	6,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
-	5,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
-	4,  // 5: pemba.v1.StatusResponse.alarms:type_name -> pemba.v1.Alarm
-	28, // 6: pemba.v1.StatusResponse.syncs:type_name -> pemba.v1.Sync
-	29, // 7: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
-	0,  // 8: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
-	27, // 9: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
-	4,  // 10: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
-	27, // 11: pemba.v1.NodeStatus.key_set_age:type_name -> google.protobuf.Duration
-	1,  // 12: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
-	27, // 13: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
-	27, // 14: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
-	29, // 15: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
-	27, // 16: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
-	26, // 17: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
-	2,  // 18: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
-	8,  // 19: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
-	10, // 20: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
-	12, // 21: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
-	14, // 22: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
-	16, // 23: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
-	18, // 24: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
-	20, // 25: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
-	22, // 26: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
-	24, // 27: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
-	3,  // 28: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
-	9,  // 29: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
-	11, // 30: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
-	13, // 31: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
-	15, // 32: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
-	17, // 33: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
-	19, // 34: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
-	21, // 35: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
-	23, // 36: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
-	25, // 37: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
-	28, // [28:38] is the sub-list for method output_type
-	18, // [18:28] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	28, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
+	8,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
+	7,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
+	6,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
+	5,  // 5: pemba.v1.StatusResponse.alarms:type_name -> pemba.v1.Alarm
+	29, // 6: pemba.v1.StatusResponse.syncs:type_name -> pemba.v1.Sync
+	4,  // 7: pemba.v1.StatusResponse.problems:type_name -> pemba.v1.Problem
+	30, // 8: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
+	0,  // 9: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
+	28, // 10: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	5,  // 11: pemba.v1.NodeStatus.alarms:type_name -> pemba.v1.Alarm
+	28, // 12: pemba.v1.NodeStatus.key_set_age:type_name -> google.protobuf.Duration
+	1,  // 13: pemba.v1.DiagnoseRequest.diagnostic:type_name -> pemba.v1.Diagnostic
+	28, // 14: pemba.v1.DiagnoseRequest.duration:type_name -> google.protobuf.Duration
+	28, // 15: pemba.v1.ResetTimeRequest.confirm:type_name -> google.protobuf.Duration
+	30, // 16: pemba.v1.ResetTimeResponse.time:type_name -> google.protobuf.Timestamp
+	28, // 17: pemba.v1.ResetTimeResponse.ahead:type_name -> google.protobuf.Duration
+	27, // 18: pemba.v1.ResetTimeResponse.revived:type_name -> pemba.v1.Revived
+	2,  // 19: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
+	9,  // 20: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
+	11, // 21: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
+	13, // 22: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
+	15, // 23: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
+	17, // 24: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
+	19, // 25: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
+	21, // 26: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
+	23, // 27: pemba.v1.ClusterService.Diagnose:input_type -> pemba.v1.DiagnoseRequest
+	25, // 28: pemba.v1.ClusterService.ResetTime:input_type -> pemba.v1.ResetTimeRequest
+	3,  // 29: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
+	10, // 30: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
+	12, // 31: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
+	14, // 32: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
+	16, // 33: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
+	18, // 34: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
+	20, // 35: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
+	22, // 36: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
+	24, // 37: pemba.v1.ClusterService.Diagnose:output_type -> pemba.v1.DiagnoseResponse
+	26, // 38: pemba.v1.ClusterService.ResetTime:output_type -> pemba.v1.ResetTimeResponse
+	29, // [29:39] is the sub-list for method output_type
+	19, // [19:29] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_cluster_service_proto_init() }
@@ -2234,7 +2336,7 @@ func file_pemba_v1_cluster_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_cluster_service_proto_rawDesc), len(file_pemba_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

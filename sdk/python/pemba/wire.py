@@ -577,6 +577,14 @@ class PreviewWriteResponse(TypedDict):
     unknown: list[ReasonUnknown]
 
 
+class Problem(TypedDict):
+    cause: str
+    severity: str
+    nodeId: str
+    detail: str
+    blocksRestarts: bool
+
+
 class PromoteNodeResponse(TypedDict):
     pass
 
@@ -863,6 +871,7 @@ class StatusResponse(TypedDict):
     backup: NotRequired[BackupStatus]
     alarms: list[Alarm]
     syncs: list[Sync]
+    problems: list[Problem]
 
 
 class Subject(TypedDict):

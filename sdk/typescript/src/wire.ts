@@ -555,6 +555,14 @@ export interface PreviewWriteResponse {
   unknown: ReasonUnknown[];
 }
 
+export interface Problem {
+  cause: string;
+  severity: string;
+  nodeId: string;
+  detail: string;
+  blocksRestarts: boolean;
+}
+
 export interface PromoteNodeResponse {
 }
 
@@ -829,6 +837,7 @@ export interface StatusResponse {
   backup?: BackupStatus;
   alarms: Alarm[];
   syncs: Sync[];
+  problems: Problem[];
 }
 
 export interface Subject {

@@ -161,15 +161,22 @@ func omitPrivateTexts(status *pb.StatusResponse) {
 	for _, n := range status.GetNodes() {
 		alarms = append(alarms, n.GetAlarms()...)
 	}
-	// The details of an alarm quote commands, and may quote the name of a damaged tenant.
 	for _, a := range alarms {
-		a.Detail = quotedText.ReplaceAllStringFunc(a.GetDetail(), func(quoted string) string {
-			if strings.HasPrefix(quoted, `"pemba `) {
-				return quoted
-			}
-			return "(omitted)"
-		})
+		a.Detail = withoutNames(a.GetDetail())
 	}
+	for _, p := range status.GetProblems() {
+		p.Detail = withoutNames(p.GetDetail())
+	}
+}
+
+// withoutNames removes the quoted names of tenants, syncs and keys from the details of a problem. It keeps quoted commands.
+func withoutNames(detail string) string {
+	return quotedText.ReplaceAllStringFunc(detail, func(quoted string) string {
+		if strings.HasPrefix(quoted, `"pemba `) {
+			return quoted
+		}
+		return "(omitted)"
+	})
 }
 
 // bundleFiles lists the diagnostics of a node in the order of their collection.

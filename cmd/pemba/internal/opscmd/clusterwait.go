@@ -23,7 +23,7 @@ func awaitHealthy(ctx context.Context, s *cli.Servers, request *pb.StatusRequest
 		cancel()
 		if err == nil {
 			reply = last
-			problems = health.problems(last)
+			problems = health.obstacles(last)
 		}
 		isHealthy := err == nil && len(problems) == 0
 		isRefused := err != nil && !cli.IsUnreachable(err)

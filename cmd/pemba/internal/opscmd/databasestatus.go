@@ -31,8 +31,8 @@ func writeDatabaseStatus(out io.Writer, r *pb.StatusResponse) error {
 	for _, n := range r.GetNodes() {
 		fmt.Fprintf(w, "running\t%s\n", runningNodeText(r, n))
 	}
-	writeAlarms(w, r)
 	writeSyncs(w, r)
+	writeProblems(w, r)
 	return w.Flush()
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/commitlog"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/store/backup"
@@ -127,7 +128,7 @@ func (u *upgradeCheck) compareVersions(r *pb.StatusResponse) {
 	}
 	slices.Sort(versions)
 	u.report("versions", "%s; this program is %s", strings.Join(slices.Compact(versions), ", "), cli.VersionText())
-	if why := strings.Join(healthCriteria{ignoresKeys: true}.problems(r), "; "); why != "" {
+	if why := strings.Join(healthCriteria{ignored: []string{string(commitlog.ProblemKeysDiffer)}}.obstacles(r), "; "); why != "" {
 		u.fail("cluster", "%s; upgrade only a healthy cluster", why)
 	} else {
 		u.report("cluster", "healthy (nodes: %d)", len(r.GetNodes()))

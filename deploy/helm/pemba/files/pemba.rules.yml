@@ -5,65 +5,46 @@
 groups:
   - name: pemba
     rules:
-      - alert: PembaNoLeader
-        expr: sum(pemba_raft_state{state="leader"}) < 1
-        for: 15s
-        labels: {severity: critical}
+      # The nodes judge what is a problem, and how severe it is. Each reports the problems of all.
+      - alert: PembaProblem
+        expr: max without (instance, pod) (pemba_problem{severity="critical",cause!~"voter_missing|two_voters|catching_up|keys_differ"}) == 1
+        for: 30s
         annotations:
-          summary: The cluster has no leader and accepts no writes.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#no-leader
-      - alert: PembaNodeNotReady
-        expr: pemba_ready == 0 or up{job="pemba"} == 0
+          summary: >-
+            {{ with $labels.node_id }}Node {{ . }}{{ else }}The cluster{{ end }} has the problem {{ $labels.cause }}
+            {{- with $labels.tenant }} in tenant {{ . }}{{ end }}. "pemba cluster status" prints the details.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#problems
+      # These problems are normal for a while, as during a rolling restart.
+      - alert: PembaLastingProblem
+        expr: max without (instance, pod) (pemba_problem{severity="warning"} or pemba_problem{cause=~"voter_missing|two_voters|catching_up|keys_differ"}) == 1
+        for: 5m
+        annotations:
+          summary: >-
+            {{ with $labels.node_id }}Node {{ . }}{{ else }}The cluster{{ end }} has the problem {{ $labels.cause }}
+            {{- with $labels.tenant }} in tenant {{ . }}{{ end }}. "pemba cluster status" prints the details.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#problems
+      # The remaining rules cover what no node can know.
+      - alert: PembaNoNodes
+        expr: absent(up{job="pemba"} == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} does not answer requests.
+          summary: Prometheus reaches no node.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-node-is-not-ready
-      - alert: PembaLags
-        expr: pemba_raft_last_contact_seconds > 5 or pemba_raft_lag_entries > 10000
-        for: 30s
-        labels: {severity: warning}
+      - alert: PembaNodeDown
+        expr: up{job="pemba"} == 0
+        for: 5m
+        labels: {severity: critical}
         annotations:
-          summary: Node {{ $labels.instance }} has old data.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-node-lags
+          summary: Prometheus does not reach node {{ $labels.instance }}.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-node-is-not-ready
+      # A rolling restart takes up to one election for each voter.
       - alert: PembaElections
-        expr: max(delta(pemba_raft_term[10m])) > 3
+        expr: max(pemba_raft_term) - max(min_over_time(pemba_raft_term[10m])) > max(pemba_raft_members{voter="true"})
         labels: {severity: warning}
         annotations:
           summary: The leader changes again and again.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#repeated-elections
-      - alert: PembaAlarm
-        expr: pemba_alarm == 1
-        for: 1m
-        labels: {severity: '{{ if match "slow_disk|foreign_node" $labels.cause }}warning{{ else }}critical{{ end }}'}
-        annotations:
-          summary: Node {{ $labels.instance }} has the alarm {{ $labels.cause }}. "pemba cluster status" prints what it has found.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#alarms
-      - alert: PembaDiskLow
-        expr: >-
-          label_replace(pemba_disk_free_bytes < 2e9, "problem", "less than 2 GB is free", "", "")
-          or label_replace(min_over_time(pemba_raft_log_bytes[10m]) > 256e6, "problem", "the log grows without a snapshot", "", "")
-        labels: {severity: critical}
-        annotations:
-          summary: The disk of node {{ $labels.instance }} is filling, because {{ $labels.problem }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#the-disk-is-almost-full
-      # A node that uses a database evicts tenants instead of refusing data.
-      - alert: PembaMemoryLow
-        expr: >-
-          label_replace(pemba_memory_used_bytes > 0.5 * pemba_memory_limit_bytes unless pemba_database_available, "problem", "half of the memory", "", "")
-          or label_replace(pemba_store_fullest_tenant_ratio > 0.8, "problem", "80 % of the limit of a tenant", "", "")
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: On node {{ $labels.instance }}, the data{{ with $labels.tenant }} of {{ . }}{{ end }} takes more than {{ $labels.problem }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#the-memory-is-almost-full
-      - alert: PembaStoreFull
-        expr: max(pemba_memory_used_bytes / pemba_memory_limit_bytes unless pemba_database_available) > 0.65
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: The cluster accepts no new data, because a node has too little memory.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#the-memory-is-almost-full
       - alert: PembaErrors
         expr: sum by (instance, code) (rate(pemba_requests_total{code=~"Unavailable|ResourceExhausted|Unknown|Internal"}[5m])) > 1
         for: 5m
@@ -80,34 +61,12 @@ groups:
         annotations:
           summary: Node {{ $labels.instance }} {{ $labels.problem }}.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#checks-are-slow
-      - alert: PembaCredentialExpires
-        expr: >-
-          label_replace(pemba_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400, "problem", "certificate", "", "")
-          or label_replace(pemba_tls_authority_expiry_timestamp_seconds - time() < 30 * 86400, "problem", "certificate authority", "", "")
-          or label_replace(min by (key) (pemba_key_expiry_timestamp_seconds) - time() < 14 * 86400, "problem", "key", "", "")
-        labels: {severity: warning}
-        annotations:
-          summary: >-
-            The {{ $labels.problem }} {{ with $labels.key }}{{ . }}{{ else }}of the {{ $labels.port }} port of node {{ $labels.instance }}{{ end }}
-            expires in {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-credential-expires
-      - alert: PembaReloadFailed
-        expr: pemba_reload_failed == 1
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: Node {{ $labels.instance }} cannot load its files ({{ $labels.files }}) and would not start again.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-reload-fails
-      - alert: PembaAuditIncomplete
-        expr: >-
-          label_replace(delta(pemba_audit_gaps[6h]) > 0, "problem", "has a gap", "", "")
-          or label_replace(pemba_audit_shortfall_seconds > 0, "problem", "is too short", "", "")
+      - alert: PembaAuditGap
+        expr: delta(pemba_audit_gaps[6h]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: >-
-            The audit trail of node {{ $labels.instance }} {{ $labels.problem }}.
-            {{- with $labels.tenant }} Tenant {{ . }} writes most of the log {{ $labels.log }}, as {{ $labels.caller }}.{{ end }}
+          summary: The audit trail of node {{ $labels.instance }} has a new gap.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#the-audit-trail-is-incomplete
       - alert: PembaDecisionsDropped
         expr: increase(pemba_decision_log_dropped_total[10m]) > 0
@@ -115,28 +74,8 @@ groups:
         annotations:
           summary: The decision log of node {{ $labels.instance }} drops lines.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#the-decision-log-drops-lines
-      - alert: PembaBackupFailed
-        expr: max(pemba_backup_failed) == 1
-        for: 15m
-        labels: {severity: warning}
-        annotations:
-          summary: The last scheduled backup failed.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#backups-fail
-      - alert: PembaBackupOld
-        expr: time() - max(pemba_backup_last_success_timestamp_seconds) > 2 * 86400 # twice --backup-every
-        labels: {severity: critical}
-        annotations:
-          summary: The newest backup is {{ $value | humanizeDuration }} old.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#backups-fail
   - name: pemba-database
     rules:
-      - alert: PembaNoDatabase
-        expr: pemba_database_available == 0
-        for: 30s
-        labels: {severity: critical}
-        annotations:
-          summary: The database does not confirm the commits of node {{ $labels.instance }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#the-database-is-not-available
       - alert: PembaEvictsOften
         expr: rate(pemba_database_evictions_total[5m]) > 1
         for: 15m
@@ -146,18 +85,9 @@ groups:
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#nodes-evict-tenants-all-the-time
   - name: pemba-sync
     rules:
-      # The nodes know the age, so this also fires if no follower runs. A node that is cut off overstates it.
-      - alert: PembaSyncBehind
-        expr: min by (job, tenant, sync) (pemba_sync_age_seconds) > 60
-        for: 1m
-        labels: {severity: critical}
-        annotations:
-          summary: The sync {{ $labels.sync }} of tenant {{ $labels.tenant }} is late, so revocations may not reach pemba.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-sync-is-behind
       - alert: PembaSyncNeedsAttention
         expr: >-
           label_replace(up{job=~"pemba-sync.*"} == 0 or pemba_sync_state{state=~"starting|failing"} == 1, "problem", "has a follower that does not work", "", "")
-          or label_replace(min by (job, tenant, sync) (pemba_sync_faults) > 0, "problem", "has faults", "", "")
           or label_replace(sum by (job, sync) (increase(pemba_sync_drift_tuples_total[2h])) > 0, "problem", "has found drift", "", "")
         for: 5m
         labels: {severity: warning}

@@ -24,13 +24,11 @@ spec:
 {{- if .Values.monitoring.alerts }}
 {{- /* Each rule gets the labels of this release: the leader of one cluster must not hide that another has none. */}}
 {{- $scope := printf "namespace=%q,app_kubernetes_io_instance=%q" .Release.Namespace .Release.Name }}
-{{- $every := .Values.backup.every }}
-{{- $seconds := mul (regexFind "[0-9]+" $every) (hasSuffix "h" $every | ternary 3600 60) }}
 {{- $rules := .Files.Get "files/pemba.rules.yml" | fromYaml }}
 {{- range $rules.groups }}{{ range .rules }}
 {{- $expr := regexReplaceAll `\b(pemba_\w+|up)\b` .expr (printf "${1}{%s}" $scope) | replace "}{" "," }}
-{{- $_ := set . "expr" (eq .alert "PembaBackupOld" | ternary (replace "86400" (toString $seconds) $expr) $expr) }}
-{{- $_ := merge .labels (dict "namespace" $.Release.Namespace "app_kubernetes_io_instance" $.Release.Name) }}
+{{- $_ := set . "expr" $expr }}
+{{- $_ := set . "labels" (merge (.labels | default dict) (dict "namespace" $.Release.Namespace "app_kubernetes_io_instance" $.Release.Name)) }}
 {{- end }}{{ end }}
 ---
 apiVersion: monitoring.coreos.com/v1

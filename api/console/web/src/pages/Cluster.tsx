@@ -1,4 +1,4 @@
-// The Cluster page shows the nodes, the leader, alarms, replication lag, memory, syncs and the last backup. It changes nothing.
+// The Cluster page shows the nodes, the leader, the problems, replication lag, memory, syncs and the last backup. It changes nothing.
 
 import { Crown } from "lucide-react";
 import type { ReactNode } from "react";
@@ -21,14 +21,13 @@ export function Cluster() {
 
 function Status({ status: s }: { status: StatusResponse }) {
   const ready = s.nodes.filter((n) => n.ready && !n.problem).length;
-  const alarms = s.nodes.flatMap((n) => n.alarms.map((alarm) => ({ node: n.id, alarm })));
   const isConnected = s.state === NodeState.CONNECTED;
   // Such nodes have no leader, no common revision, no disk and no scheduled backups.
   const usesDatabase = isConnected || s.state === NodeState.DISCONNECTED;
-  const health = !(s.leaderId || isConnected)
-    ? (["bad", usesDatabase ? "No database" : "No leader"] as const)
-    : ready < s.nodes.length || alarms.length > 0 || s.syncs.some((sync) => sync.late)
-      ? (["warn", "Degraded"] as const)
+  const health = s.problems.some((p) => p.severity === "critical")
+    ? (["bad", "Critical"] as const)
+    : s.problems.length > 0
+      ? (["warn", "Warning"] as const)
       : (["good", "Healthy"] as const);
   const tiles: Record<string, ReactNode[]> = {
     State: [<Badge tone={health[0]}>{health[1]}</Badge>, `${ready} of ${s.nodes.length} ${s.nodes.length === 1 ? "node" : "nodes"} ready`],
@@ -44,22 +43,11 @@ function Status({ status: s }: { status: StatusResponse }) {
   };
   return (
     <>
-      {s.backup?.error && <Alert tone="bad">The last backup failed. {sentence(s.backup.error)}</Alert>}
-      {alarms.map(({ node, alarm }) => (
-        <Alert key={`${node} ${alarm.cause}`} tone="bad">
-          <b>
-            {visible(node)} has the alarm {visible(alarm.cause)}:
-          </b>{" "}
-          {visible(alarm.detail)}
+      {s.problems.map((p) => (
+        <Alert key={`${p.nodeId} ${p.cause} ${p.detail}`} tone={p.severity === "critical" ? "bad" : "warn"}>
+          <b>{visible(p.nodeId ? `${p.cause} on ${p.nodeId}` : p.cause)}:</b> {visible(p.detail)}
         </Alert>
       ))}
-      {s.nodes
-        .filter((n) => n.problem)
-        .map((n) => (
-          <Alert key={n.id} tone="warn">
-            <b>{visible(n.id)} does not answer:</b> {visible(n.problem)}
-          </Alert>
-        ))}
       <dl className="tiles">
         {Object.entries(tiles).map(([name, [value, note]]) => (
           <div key={name} className="card">
@@ -96,6 +84,7 @@ function Status({ status: s }: { status: StatusResponse }) {
           facts={{
             "Cluster ID": <Name>{s.clusterId}</Name>,
             "Feature level": s.level + (s.levelHeld ? " (held)" : ""),
+            ...(s.backup?.error ? { "Error of the last backup": sentence(s.backup.error) } : {}),
             "This node": visible(s.nodeId),
             ...(usesDatabase ? {} : { "Its free disk space": s.diskFreeBytes < 0 ? "Unknown" : bytes(s.diskFreeBytes) }),
           }}
@@ -106,7 +95,13 @@ function Status({ status: s }: { status: StatusResponse }) {
 }
 
 function Role({ node: n }: { node: NodeStatus }) {
-  if (n.problem) return <Badge tone="bad">Does not answer</Badge>;
+  if (n.problem) {
+    return (
+      <span title={visible(n.problem)}>
+        <Badge tone="bad">Does not answer</Badge>
+      </span>
+    );
+  }
   const roles: Partial<Record<NodeState, string>> = {
     [NodeState.FOLLOWER]: n.voter ? "Follower" : "Nonvoter",
     [NodeState.CANDIDATE]: "Candidate",
@@ -122,18 +117,17 @@ function Role({ node: n }: { node: NodeStatus }) {
       ) : (
         <Badge>{roles[n.state] ?? "Unknown"}</Badge>
       )}{" "}
-      {n.alarms.length > 0 ? <Badge tone="bad">Alarm</Badge> : !n.ready && <Badge tone="warn">Catching up</Badge>}
+      {!n.ready && <Badge tone="warn">Not ready</Badge>}
     </>
   );
 }
 
-function Memory({ node: { state, memoryUsedBytes: used, memoryLimitBytes: limit } }: { node: NodeStatus }) {
+function Memory({ node: { alarms, memoryUsedBytes: used, memoryLimitBytes: limit } }: { node: NodeStatus }) {
   if (!limit) return bytes(used);
   const share = Number(used) / Number(limit);
-  const evicts = state === NodeState.CONNECTED;
-  const title = evicts ? "The node evicts tenants to make room." : "From 65 %, a voter refuses writes that add data.";
+  const isFull = alarms.some((alarm) => alarm.cause === "store_full");
   return (
-    <div className={`meter ${evicts || share < 0.65 ? "info" : "bad"}`} title={title}>
+    <div className={`meter ${isFull ? "bad" : "info"}`}>
       <span>
         <span style={{ width: `${Math.min(share * 100, 100)}%` }} />
       </span>

@@ -1,0 +1,107 @@
+package commitlog
+
+import "slices"
+
+// A Problem is an entry in a node's verdict on health. Package server computes the list. The command line, the console
+// and the alerts only show it.
+type Problem struct {
+	Kind
+	// Node is the ID of the node that has the problem. It is empty for a problem of the whole cluster.
+	Node string
+	// Tenant is the tenant that the problem concerns, if there is one.
+	Tenant string
+	// Detail says what was found and what the operator should do, in whole sentences. It quotes the names that users have chosen.
+	Detail string
+}
+
+// A Cause names a kind of problem. Its values appear in the cluster's status, in metrics and in the runbook.
+type Cause string
+
+// These are the causes of the problems that follow from the state of the nodes and the data. Those of alarms are in alarm.go.
+const (
+	ProblemCatchingUp   Cause = "catching_up"
+	ProblemStale        Cause = "stale"
+	ProblemLagging      Cause = "lagging"
+	ProblemNoLeader     Cause = "no_leader"
+	ProblemNoDatabase   Cause = "no_database"
+	ProblemVoterMissing Cause = "voter_missing"
+	ProblemNodeMissing  Cause = "node_missing"
+	ProblemTwoVoters    Cause = "two_voters"
+	ProblemKeysDiffer   Cause = "keys_differ"
+	ProblemLargeTenant  Cause = "large_tenant"
+	ProblemBackupFailed Cause = "backup_failed"
+	ProblemBackupOld    Cause = "backup_old"
+	ProblemSyncLate     Cause = "sync_late"
+	ProblemSyncFaulty   Cause = "sync_faulty"
+)
+
+// A Severity says how urgent a problem is.
+type Severity string
+
+const (
+	// Critical means that somebody must act now.
+	Critical Severity = "critical"
+	// Warning means that the problem can wait for the next working day.
+	Warning Severity = "warning"
+)
+
+// A Kind is what all problems with one cause have in common.
+type Kind struct {
+	Cause    Cause
+	Severity Severity
+	// BlocksRestarts says that a rolling restart must wait until the problem has ended. One tenant's problem
+	// never does, unless its data is damaged.
+	BlocksRestarts bool
+}
+
+var kinds = slices.Concat(derivedKinds, alarmKinds)
+
+var derivedKinds = []Kind{
+	{ProblemNoLeader, Critical, true},
+	{ProblemNoDatabase, Critical, true},
+	{ProblemVoterMissing, Critical, true},
+	{ProblemNodeMissing, Warning, true},
+	{ProblemTwoVoters, Critical, false},
+	{ProblemCatchingUp, Critical, true},
+	{ProblemStale, Critical, true},
+	{ProblemLagging, Warning, true},
+	{ProblemKeysDiffer, Critical, true},
+	{ProblemLargeTenant, Warning, false},
+	{ProblemBackupFailed, Warning, false},
+	{ProblemBackupOld, Critical, false},
+	{ProblemSyncLate, Critical, false},
+	{ProblemSyncFaulty, Warning, false},
+}
+
+var alarmKinds = []Kind{
+	{AlarmClockWrong, Critical, true},
+	{AlarmDamagedFile, Critical, true},
+	{AlarmSlowDisk, Warning, true},
+	{AlarmDiskFull, Critical, true},
+	{AlarmDiskLow, Warning, false},
+	{AlarmSnapshotFailed, Critical, false},
+	{AlarmForeignNode, Warning, true},
+	{AlarmNoAgreement, Critical, true},
+	{AlarmLostWrites, Critical, true},
+	{AlarmNoStandby, Critical, true},
+	{AlarmDamagedTenant, Critical, true},
+	{AlarmMemoryLow, Warning, false},
+	{AlarmStoreFull, Critical, false},
+	{AlarmReloadFailed, Critical, true},
+	{AlarmCredentialExpires, Warning, false},
+	{AlarmAuditShort, Warning, false},
+}
+
+// Kinds returns the kinds of all problems.
+func Kinds() []Kind { return slices.Clone(kinds) }
+
+// AlarmKinds returns the kinds of the problems that are alarms.
+func AlarmKinds() []Kind { return slices.Clone(alarmKinds) }
+
+// Kind returns the kind of c. A cause that only a later version knows counts as critical, and blocks restarts.
+func (c Cause) Kind() Kind {
+	if i := slices.IndexFunc(kinds, func(k Kind) bool { return k.Cause == c }); i >= 0 {
+		return kinds[i]
+	}
+	return Kind{c, Critical, true}
+}

@@ -1,0 +1,483 @@
+//go:build external
+
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/test/freeport"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/pgtest"
+	"github.com/pemba-authz/pemba/test/testcerts"
+)
+
+// A patient is a node whose disk, memory and clock a test can make unhealthy.
+type patient struct {
+	config Config
+	// stop ends the node.
+	stop func()
+	// free is the free space of its disk, used the size of its data, and ahead the error of its wall clock.
+	free, used, ahead atomic.Int64
+	// disk blocks the writes of its log while it is locked.
+	disk sync.RWMutex
+}
+
+type patientLog struct {
+	raft.LogStore
+	disk *sync.RWMutex
+}
+
+func (l patientLog) StoreLogs(logs []*raft.Log) error {
+	l.disk.RLock()
+	defer l.disk.RUnlock()
+	return l.LogStore.StoreLogs(logs)
+}
+
+// newPatients returns the voters of a new cluster, which have not started yet.
+func newPatients(t *testing.T, count int) []*patient {
+	var all []*patient
+	var join []string
+	for i := range count {
+		p := &patient{}
+		p.free.Store(1 << 40)
+		began := time.Now()
+		p.config = Config{
+			NodeID: fmt.Sprint("n", i+1), Addr: freeport.Addr(), DataDir: t.TempDir(), Log: discard, MemoryLimit: 1 << 30, ShutdownTimeout: time.Second,
+			Telemetry: TelemetryConfig{AdminAddr: freeport.Addr()}, Cluster: ClusterConfig{RaftAddr: freeport.Addr()},
+			changeCluster: func(c *cluster.Config) {
+				c.FreeDisk = func() (int64, int64, error) { return p.free.Load(), 1 << 40, nil }
+				c.MemoryUsed = func(bool) int64 { return p.used.Load() }
+				c.Now = func() int64 { return time.Now().UnixNano() + p.ahead.Load() }
+				c.Mono = func() int64 { return int64(time.Since(began)) }
+				c.WrapLog = func(l raft.LogStore) raft.LogStore { return patientLog{l, &p.disk} }
+			},
+		}
+		all, join = append(all, p), append(join, p.config.Addr)
+	}
+	for _, p := range all {
+		if count > 1 {
+			p.config.Cluster.Join, p.config.Cluster.BootstrapExpect = join, count
+		}
+	}
+	return all
+}
+
+// adjust adds a change of the node's Raft configuration.
+func (p *patient) adjust(change func(*cluster.Config)) *patient {
+	first := p.config.changeCluster
+	p.config.changeCluster = func(c *cluster.Config) {
+		first(c)
+		change(c)
+	}
+	return p
+}
+
+// start starts the node, and does not wait for it.
+func (p *patient) start(t *testing.T) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		s, err := Open(ctx, p.config)
+		if err == nil {
+			<-ctx.Done()
+			_ = s.Close() // an unhealthy node may fail to close
+		} else if ctx.Err() == nil {
+			t.Errorf("start %s: %v", p.config.NodeID, err)
+		}
+	})
+	p.stop = func() {
+		cancel()
+		wg.Wait()
+	}
+	t.Cleanup(p.stop)
+}
+
+// startAll starts the nodes, and waits until they are ready.
+func startAll(t *testing.T, all ...*patient) []*patient {
+	for _, p := range all {
+		p.start(t)
+	}
+	for _, p := range all {
+		harness.Eventually(t, p.config.NodeID+" is ready", func() bool { return p.admin("/readyz") == "ok\n" })
+	}
+	return all
+}
+
+// startSingle starts a cluster of one node. change, if set, alters the node first.
+func startSingle(t *testing.T, change func(*patient)) *patient {
+	p := newPatients(t, 1)[0]
+	if change != nil {
+		change(p)
+	}
+	return startAll(t, p)[0]
+}
+
+func startOnDatabase(t *testing.T, db *pgtest.Database) *patient {
+	return startSingle(t, func(p *patient) {
+		p.config.DataDir, p.config.Cluster, p.config.Database = "", ClusterConfig{}, DatabaseConfig{URL: db.OwnerURL}
+	})
+}
+
+// fetch returns the body of an HTTP response, or "" if there is none, and whether the request has succeeded.
+func fetch(method, url, body string) (text string, ok bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	request := harness.Must(http.NewRequestWithContext(ctx, method, "http://"+url, strings.NewReader(body)))
+	request.Header.Set("Authorization", "Bearer ops")
+	reply, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return "", false
+	}
+	defer reply.Body.Close()
+	data, err := io.ReadAll(reply.Body)
+	return string(data), err == nil && reply.StatusCode == http.StatusOK
+}
+
+func (p *patient) admin(path string) string {
+	text, _ := fetch(http.MethodGet, p.config.Telemetry.AdminAddr+path, "")
+	return text
+}
+
+func (p *patient) call(method, body string) (text string, ok bool) {
+	return fetch(http.MethodPost, p.config.Addr+"/pemba.v1."+method, body)
+}
+
+// must repeats a call until it succeeds.
+func (p *patient) must(t *testing.T, method, body string) {
+	t.Helper()
+	harness.Eventually(t, method+" succeeds", func() bool {
+		_, ok := p.call(method, body)
+		return ok
+	})
+}
+
+const patientSchema = `{"schema": "definition user {} definition doc { relation viewer: user }"}`
+
+// grants returns a request that writes count tuples, whose IDs begin with prefix.
+func grants(prefix string, count int) string {
+	const update = `{"operation":"OPERATION_TOUCH","tuple":{"object":{"type":"doc","id":"PREFIX%d"},"relation":"viewer","subject":{"type":"user","id":"ann"}}}`
+	var updates []string
+	for i := range count {
+		updates = append(updates, fmt.Sprintf(strings.Replace(update, "PREFIX", prefix, 1), i))
+	}
+	return `{"updates":[` + strings.Join(updates, ",") + `]}`
+}
+
+// problems returns the distinct problems in the node's status, as the labels of their alerts.
+func (p *patient) problems() []string {
+	var status struct {
+		Problems []struct{ Cause, Severity, NodeID string }
+	}
+	text, _ := p.call("ClusterService/Status", `{"nodes":true}`)
+	_ = json.Unmarshal([]byte(text), &status) // the caller asks again
+	found := map[string]bool{}
+	for _, p := range status.Problems {
+		found[strings.Replace(fmt.Sprintf("{cause=%q,severity=%q,node_id=%q}", p.Cause, p.Severity, p.NodeID), `,node_id=""`, "", 1)] = true
+	}
+	return slices.Sorted(maps.Keys(found))
+}
+
+var problemSample = regexp.MustCompile(`(?m)^pemba_problem\{(cause="\w+"),(node_id="\w*"),(severity="\w+").* 1$`)
+
+// problemsIn works like patient.problems for metrics. If the two differ, the node's state has changed in between.
+func problemsIn(metrics string) []string {
+	found := map[string]bool{}
+	for _, m := range problemSample.FindAllStringSubmatch(metrics, -1) {
+		found[strings.Replace("{"+m[1]+","+m[3]+","+m[2]+"}", `,node_id=""`, "", 1)] = true
+	}
+	return slices.Sorted(maps.Keys(found))
+}
+
+// wantAlerts gives the metrics to the shipped rules for ten minutes, and checks that exactly the problems fire.
+func wantAlerts(t *testing.T, metrics string, problems []string) {
+	t.Helper()
+	type object = map[string]any
+	series := []object{{"series": `up{job="pemba",instance="n"}`, "values": "1x10"}}
+	for line := range strings.Lines(metrics) {
+		if at := strings.LastIndexByte(line, ' '); strings.HasPrefix(line, "pemba_") {
+			series = append(series, object{"series": line[:at], "values": strings.Replace(strings.TrimSpace(line[at:]), "e+", "e", 1) + "x10"})
+		}
+	}
+	var samples []object
+	for _, labels := range problems {
+		samples = append(samples, object{"labels": labels, "value": 1})
+	}
+	check := object{"expr": `group by (cause, severity, node_id) (ALERTS{alertstate="firing"})`, "eval_time": "10m", "exp_samples": samples}
+	file := filepath.Join(t.TempDir(), "test.yml")
+	harness.WriteFile(t, file, string(harness.Must(json.Marshal(object{
+		"rule_files": []string{harness.Must(filepath.Abs("../deploy/prometheus/pemba.rules.yml"))},
+		"tests":      []object{{"interval": "1m", "input_series": series, "promql_expr_test": []object{check}}},
+	}))))
+	if out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", file).CombinedOutput(); err != nil {
+		t.Errorf("the alerts differ from the status (%v):\n%s", err, out)
+	}
+}
+
+// withKeys gives a node a keys file with the key "ops" and further lines.
+func withKeys(t *testing.T, lines ...string) func(*patient) {
+	return func(p *patient) {
+		p.config.KeysFile = writeFile(t, append(lines, nameAndHash("ops", "ops")+" may=all", "")...)
+	}
+}
+
+func startWithSync(t *testing.T) *patient {
+	p := startSingle(t, nil)
+	p.must(t, "SchemaService/WriteSchema", patientSchema)
+	p.must(t, "SyncService/RegisterSync", `{"name":"shop","shapes":["doc#viewer@user"]}`)
+	return p
+}
+
+// startAndStop starts three voters, stops the last ones, and returns the first.
+func startAndStop(t *testing.T, stopped int) *patient {
+	all := startAll(t, newPatients(t, 3)...)
+	for _, p := range all[3-stopped:] {
+		p.stop()
+	}
+	return all[0]
+}
+
+// problemCases produce the state that has a cause, and return the node to ask.
+var problemCases = map[commitlog.Cause]func(*testing.T) *patient{
+	commitlog.ProblemVoterMissing: func(t *testing.T) *patient { return startAndStop(t, 1) },
+	commitlog.ProblemNoLeader:     func(t *testing.T) *patient { return startAndStop(t, 2) },
+	commitlog.ProblemStale:        func(t *testing.T) *patient { return startAndStop(t, 2) },
+	commitlog.ProblemTwoVoters:    func(t *testing.T) *patient { return startAll(t, newPatients(t, 2)...)[0] },
+	commitlog.ProblemNodeMissing: func(t *testing.T) *patient {
+		p := startSingle(t, nil)
+		startSingle(t, func(reader *patient) {
+			reader.config.NodeID, reader.config.Cluster.Nonvoter, reader.config.Cluster.Join = "n2", true, []string{p.config.Addr}
+		}).stop()
+		return p
+	},
+	commitlog.ProblemCatchingUp: func(t *testing.T) *patient {
+		p := newPatients(t, 3)[0]
+		p.start(t)
+		return p
+	},
+	commitlog.ProblemLagging: func(t *testing.T) *patient {
+		p := startSingle(t, nil)
+		reader := startSingle(t, func(reader *patient) {
+			reader.config.NodeID, reader.config.Cluster.Nonvoter, reader.config.Cluster.Join = "n2", true, []string{p.config.Addr}
+		})
+		p.must(t, "SchemaService/WriteSchema", patientSchema)
+		// The nonvoter falls behind again and again, but not for so long that it becomes stale.
+		var wg sync.WaitGroup
+		t.Cleanup(wg.Wait)
+		wg.Go(func() {
+			for t.Context().Err() == nil {
+				reader.disk.Lock()
+				p.call("TupleService/Write", grants("a", 1))
+				select {
+				case <-time.After(9 * time.Second):
+				case <-t.Context().Done():
+				}
+				reader.disk.Unlock()
+				<-time.After(2 * time.Second)
+			}
+		})
+		return p
+	},
+	commitlog.ProblemKeysDiffer: func(t *testing.T) *patient {
+		all := newPatients(t, 3)
+		withKeys(t, "cert:billing may=check")(all[0])
+		withKeys(t)(all[1])
+		withKeys(t)(all[2])
+		return startAll(t, all...)[0]
+	},
+	commitlog.ProblemLargeTenant: func(t *testing.T) *patient {
+		p := startSingle(t, func(p *patient) { p.adjust(func(c *cluster.Config) { c.Store.MaxVersions = 1000 }) })
+		p.must(t, "SchemaService/WriteSchema", patientSchema)
+		p.must(t, "TupleService/Write", grants("a", 900))
+		return p
+	},
+	commitlog.ProblemBackupFailed: func(t *testing.T) *patient {
+		return startSingle(t, func(p *patient) { p.config.Backup.To = filepath.Join(t.TempDir(), "missing") })
+	},
+	commitlog.ProblemBackupOld: func(t *testing.T) *patient {
+		dir := t.TempDir()
+		p := startSingle(t, func(p *patient) { p.config.Backup.To = dir })
+		harness.Eventually(t, "the first backup", func() bool { return strings.Contains(p.admin("/metrics"), "pemba_backup_size_bytes") })
+		harness.NoError(t, os.RemoveAll(dir))
+		p.ahead.Store(int64(72 * time.Hour))
+		return p
+	},
+	commitlog.ProblemSyncFaulty: startWithSync,
+	commitlog.ProblemSyncLate: func(t *testing.T) *patient {
+		p := startWithSync(t)
+		p.ahead.Store(int64(2 * time.Minute))
+		return p
+	},
+	commitlog.AlarmClockWrong: func(t *testing.T) *patient {
+		p := startAll(t, newPatients(t, 3)...)[0]
+		p.ahead.Store(int64(time.Minute))
+		return p
+	},
+	commitlog.AlarmDamagedFile: func(t *testing.T) *patient {
+		p := startSingle(t, func(p *patient) { p.adjust(func(c *cluster.Config) { c.VerifyInterval = time.Second }) })
+		harness.WriteFile(t, filepath.Join(p.config.DataDir, "node.json"), "damage")
+		return p
+	},
+	commitlog.AlarmSlowDisk: func(t *testing.T) *patient {
+		p := startSingle(t, nil)
+		p.disk.Lock()
+		t.Cleanup(p.disk.Unlock)
+		go p.call("SchemaService/WriteSchema", patientSchema) // ends with its timeout
+		return p
+	},
+	commitlog.AlarmDiskFull: func(t *testing.T) *patient {
+		all := startAll(t, newPatients(t, 3)...)
+		all[0].free.Store(1 << 20)
+		all[1].must(t, "SchemaService/WriteSchema", patientSchema)
+		all[0].stop()
+		all[0].start(t)
+		return all[0]
+	},
+	commitlog.AlarmDiskLow:   func(t *testing.T) *patient { return startSingle(t, func(p *patient) { p.free.Store(1e9) }) },
+	commitlog.AlarmMemoryLow: func(t *testing.T) *patient { return startSingle(t, func(p *patient) { p.used.Store(550 << 20) }) },
+	commitlog.AlarmStoreFull: func(t *testing.T) *patient {
+		p := startSingle(t, nil)
+		p.must(t, "SchemaService/WriteSchema", patientSchema)
+		p.used.Store(640 << 20)
+		return p
+	},
+	commitlog.AlarmSnapshotFailed: func(t *testing.T) *patient {
+		p := startSingle(t, func(p *patient) { p.adjust(func(c *cluster.Config) { c.SnapshotBytes = 10_000 }) })
+		snapshots := filepath.Join(p.config.DataDir, "snapshots")
+		harness.NoError(t, os.RemoveAll(snapshots))
+		harness.WriteFile(t, snapshots, "")
+		p.must(t, "SchemaService/WriteSchema", patientSchema)
+		p.must(t, "TupleService/Write", grants(strings.Repeat("a", 100), 500))
+		return p
+	},
+	commitlog.AlarmForeignNode: func(t *testing.T) *patient {
+		all := startAll(t, newPatients(t, 3)...)
+		for _, p := range all {
+			p.stop()
+		}
+		startSingle(t, func(stranger *patient) {
+			stranger.config.Addr, stranger.config.Cluster.RaftAddr = all[2].config.Addr, all[2].config.Cluster.RaftAddr
+		})
+		all[0].start(t)
+		return all[0]
+	},
+	commitlog.AlarmReloadFailed: func(t *testing.T) *patient {
+		p := startSingle(t, withKeys(t))
+		replaceFile(t, p.config.KeysFile, nameAndHash("ops", "ops")+" may=all", "cert:billing may=chek")
+		return p
+	},
+	commitlog.AlarmCredentialExpires: func(t *testing.T) *patient {
+		ca := testcerts.New(t)
+		cert, key := ca.Issue("node", 2)
+		return startSingle(t, func(p *patient) {
+			p.config.Cluster.TLSCert, p.config.Cluster.TLSKey, p.config.Cluster.TLSCA, p.config.Cluster.Names = cert, key, ca.File, []string{"node"}
+		})
+	},
+	commitlog.ProblemNoDatabase: func(t *testing.T) *patient {
+		server := pgtest.Start(t)
+		p := startOnDatabase(t, server.NewDatabase(t))
+		server.Kill(t)
+		return p
+	},
+	commitlog.AlarmNoStandby: func(t *testing.T) *patient {
+		g := pgtest.StartGroup(t, pgtest.GroupConfig{Standbys: 1})
+		p := startOnDatabase(t, g.Primary.NewDatabase(t))
+		g.Primary.Set(t, "synchronous_standby_names", "")
+		return p
+	},
+	commitlog.AlarmLostWrites: func(t *testing.T) *patient {
+		server := pgtest.Start(t)
+		p := startOnDatabase(t, server.NewDatabase(t))
+		backup := server.Backup(t)
+		p.must(t, "SchemaService/WriteSchema", patientSchema)
+		backup.RestoreOnNewTimeline(t)
+		p.must(t, "TenantService/CreateTenant", `{"name":"later"}`)
+		p.call("SchemaService/ReadSchema", `{"consistency":{"latest":{}}}`)
+		return p
+	},
+	commitlog.AlarmDamagedTenant: func(t *testing.T) *patient {
+		db := pgtest.Start(t).NewDatabase(t)
+		writer := startOnDatabase(t, db)
+		writer.must(t, "SchemaService/WriteSchema", patientSchema)
+		writer.stop()
+		db.Exec(t, `UPDATE pemba_log.entries SET data = data || 'x'::bytea WHERE tenant = 'default'`)
+		p := startOnDatabase(t, db)
+		p.call("SchemaService/ReadSchema", "{}")
+		return p
+	},
+}
+
+// causesWithoutACase need a flipped bit in memory, or minutes. The packages cluster and audit test that they are found.
+var causesWithoutACase = []commitlog.Cause{commitlog.AlarmNoAgreement, commitlog.AlarmAuditShort}
+
+// unreadyCases lists the cases in which the node stops answering.
+var unreadyCases = []commitlog.Cause{
+	commitlog.ProblemNoLeader, commitlog.ProblemNoDatabase, commitlog.ProblemStale, commitlog.ProblemCatchingUp,
+	commitlog.AlarmClockWrong, commitlog.AlarmDiskFull,
+}
+
+func TestProblems_StatusAlertsAndReadinessAgree(t *testing.T) {
+	for _, kind := range commitlog.Kinds() {
+		cause := kind.Cause
+		if slices.Contains(causesWithoutACase, cause) {
+			continue
+		}
+		t.Run(string(cause), func(t *testing.T) {
+			t.Parallel()
+			produce, ok := problemCases[cause]
+			if !ok {
+				t.Fatal("the cause has no case")
+			}
+			p := produce(t)
+			var problems []string
+			var metrics, readiness string
+			defer func() { t.Logf("the last problems were %v, and /readyz said %q", problems, readiness) }()
+			harness.Eventually(t, "the status lists the cause, and /readyz agrees", func() bool {
+				problems = p.problems()
+				metrics, readiness = p.admin("/metrics"), p.admin("/readyz")
+				agrees := readiness == "ok\n"
+				if slices.Contains(unreadyCases, cause) {
+					isMisleading := strings.Contains(readiness, "is catching up") && cause != commitlog.ProblemCatchingUp
+					agrees = strings.Contains(readiness, string(cause)+": ") && !isMisleading
+				}
+				// A node that finds a stranger is still waiting for its cluster.
+				agrees = agrees || cause == commitlog.AlarmForeignNode
+				return agrees && strings.Contains(fmt.Sprint(problems), fmt.Sprintf("%q", cause)) && slices.Equal(problems, problemsIn(metrics))
+			})
+			wantAlerts(t, metrics, problems)
+		})
+	}
+}
+
+func TestProblems_HealthyClusterHasNoneAfterARollingRestart(t *testing.T) {
+	t.Parallel()
+	all := startAll(t, newPatients(t, 3)...)
+	for _, p := range all {
+		p.stop()
+		startAll(t, p)
+	}
+	var metrics string
+	harness.Eventually(t, "no problem is left", func() bool {
+		metrics = all[0].admin("/metrics")
+		return metrics != "" && len(problemsIn(metrics))+len(all[0].problems()) == 0
+	})
+	wantAlerts(t, metrics, nil)
+}

@@ -1,0 +1,189 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/store/backup"
+)
+
+const (
+	// maxLag and maxAge say how far the data of a healthy node may be behind, in revisions and in time.
+	maxLag = 1000
+	maxAge = 5 * time.Second
+	// keysGracePeriod is the time that an operator has to copy a changed keys file to all nodes.
+	keysGracePeriod = time.Minute
+	// largeTenant is the share of its limit of tuple versions from which a tenant needs attention.
+	largeTenant = 0.8
+)
+
+// A judge computes the one list of problems that the status, the readiness probe and the metrics show. It is safe
+// for concurrent use.
+type judge struct {
+	node    backend
+	service *authz.Service
+	backup  BackupConfig
+}
+
+// newProblem returns a problem of a node or, if node is empty, of the cluster.
+func newProblem(cause commitlog.Cause, node, format string, args ...any) commitlog.Problem {
+	return commitlog.Problem{Kind: cause.Kind(), Node: node, Detail: fmt.Sprintf(format, args...)}
+}
+
+// problems implements native.Config.Problems.
+func (j *judge) problems(ctx context.Context, nodes []commitlog.NodeStatus) []commitlog.Problem {
+	h, isServing := j.node.Health(), j.service.Serving()
+	own := commitlog.NodeStatus{ID: h.NodeID, Ready: h.Ready, LastContact: h.LastContact, Alarms: h.Alarms}
+	var others []commitlog.Problem
+	for _, n := range nodes {
+		if n.ID == own.ID {
+			own.Lag = n.Lag
+		} else {
+			others = append(others, problemsOf(n, n.LastContact > authz.DefaultMaxStaleness)...)
+		}
+	}
+	list := slices.Concat(j.ownProblems(own, isServing), others, keyProblems(nodes))
+	// Old data would make every backup and every sync look late.
+	if isServing {
+		list = append(list, j.backupProblems()...)
+	}
+	if isServing && nodes != nil {
+		list = append(list, j.tenantProblems(ctx)...)
+	}
+	return list
+}
+
+// ownProblems returns the problems of this node, which own describes, and those that its backend knows.
+func (j *judge) ownProblems(own commitlog.NodeStatus, isServing bool) []commitlog.Problem {
+	list := problemsOf(own, !isServing)
+	if err := j.node.JoinError(); err != nil && !own.Ready {
+		list = slices.DeleteFunc(list, func(p commitlog.Problem) bool { return p.Cause == commitlog.ProblemCatchingUp })
+		list = append(list, newProblem(commitlog.ProblemCatchingUp, own.ID, "The node waits for its cluster: %v.", err))
+	}
+	return append(list, j.node.problems()...)
+}
+
+// problemsOf returns the problems of one node. isStale says that its data is too old for answers.
+func problemsOf(n commitlog.NodeStatus, isStale bool) []commitlog.Problem {
+	var list []commitlog.Problem
+	add := func(cause commitlog.Cause, format string, args ...any) {
+		list = append(list, newProblem(cause, n.ID, format, args...))
+	}
+	// Waiting would not help a node that is not ready for one of these causes.
+	isExplained := false
+	for _, a := range n.Alarms {
+		add(a.Cause, "%s", a.Detail)
+		isExplained = isExplained || a.Cause == commitlog.AlarmClockWrong || a.Cause == commitlog.AlarmDiskFull
+	}
+	switch {
+	case n.Problem != "" && n.Voter:
+		add(commitlog.ProblemVoterMissing, "The voter does not answer. Start it or replace it before another one fails.")
+	case n.Problem != "":
+		add(commitlog.ProblemNodeMissing, "The node does not answer.")
+	case !n.Ready && isExplained:
+		// The alarm says why.
+	case !n.Ready:
+		add(commitlog.ProblemCatchingUp, "The node is catching up.")
+	case isStale:
+		add(commitlog.ProblemStale, "The node has not been up to date for %v, so it refuses requests.", n.LastContact.Round(time.Second))
+	case n.Lag > maxLag:
+		add(commitlog.ProblemLagging, "The node is %d revisions behind.", n.Lag)
+	case n.LastContact > maxAge:
+		add(commitlog.ProblemLagging, "The node has not been up to date for %v.", n.LastContact.Round(time.Second))
+	case n.State == "Candidate":
+		// A node stays ready after it has lost contact with the leader.
+		add(commitlog.ProblemLagging, "The node follows no leader.")
+	}
+	return list
+}
+
+// stoppingCauses lists the causes that can keep a node from answering.
+var stoppingCauses = []commitlog.Cause{
+	commitlog.AlarmClockWrong, commitlog.AlarmDiskFull, commitlog.AlarmSlowDisk,
+	commitlog.ProblemCatchingUp, commitlog.ProblemStale, commitlog.ProblemNoLeader, commitlog.ProblemNoDatabase,
+}
+
+// whyNotReady returns a line for each problem that keeps this node from answering, or "" if it answers.
+func (j *judge) whyNotReady() string {
+	if j.service.Serving() {
+		return ""
+	}
+	h := j.node.Health()
+	var lines []string
+	for _, p := range j.ownProblems(commitlog.NodeStatus{ID: h.NodeID, Ready: h.Ready, LastContact: h.LastContact, Alarms: h.Alarms}, false) {
+		if slices.Contains(stoppingCauses, p.Cause) {
+			lines = append(lines, fmt.Sprintf("%s: %s", p.Cause, p.Detail))
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// keyProblems returns a problem if the nodes accept different keys. It is only a warning while a change may be on its way.
+func keyProblems(nodes []commitlog.NodeStatus) []commitlog.Problem {
+	var groups []string
+	positions, settled := map[string]int{}, map[string]bool{}
+	for _, n := range nodes {
+		switch i, isKnown := positions[n.Keys.Digest]; {
+		case n.Keys.Digest == "":
+			continue
+		case isKnown:
+			groups[i] += ", " + n.ID
+		default:
+			positions[n.Keys.Digest] = len(groups)
+			groups = append(groups, n.ID)
+		}
+		if n.Keys.Age >= keysGracePeriod {
+			settled[n.Keys.Digest] = true
+		}
+	}
+	if len(groups) < 2 {
+		return nil
+	}
+	p := newProblem(commitlog.ProblemKeysDiffer, "", "The nodes accept different keys (%s), so a revoked key may still work. "+
+		"Compare their keys files, and copy the right one to all nodes.", strings.Join(groups, " versus "))
+	if len(settled) < 2 {
+		p.Severity = commitlog.Warning
+	}
+	return []commitlog.Problem{p}
+}
+
+// backupProblems returns the problems of the scheduled backups. Only a node that makes them knows when they are due.
+func (j *judge) backupProblems() (list []commitlog.Problem) {
+	if j.backup.To == "" {
+		return nil
+	}
+	state := backup.ParseState(j.node.BackupRecord())
+	if state.IsFailing() {
+		list = append(list, newProblem(commitlog.ProblemBackupFailed, "", "The last scheduled backup has failed. The log of the node that tried says why."))
+	}
+	if age := j.node.Clock().Now().Sub(state.Time); state.Archive != "" && age > 2*j.backup.Every {
+		list = append(list, newProblem(commitlog.ProblemBackupOld, "", "The newest backup is %v old.", age.Round(time.Minute)))
+	}
+	return list
+}
+
+// tenantProblems returns the problems of the tenants that are in this node's memory, and that the rights in ctx reach.
+func (j *judge) tenantProblems(ctx context.Context) (list []commitlog.Problem) {
+	add := func(cause commitlog.Cause, tenant, format string, args ...any) {
+		p := newProblem(cause, "", format, args...)
+		p.Tenant = tenant
+		list = append(list, p)
+	}
+	if fullest := j.node.Stats().Fullest; fullest.Share > largeTenant && authz.RightsOf(ctx).Reaches(fullest.Tenant) {
+		add(commitlog.ProblemLargeTenant, fullest.Tenant, "The tenant %q has %.0f %% of the tuple versions that a tenant can have.", fullest.Tenant, 100*fullest.Share)
+	}
+	for _, s := range j.service.OldestSyncs(ctx) {
+		switch {
+		case s.IsLate():
+			add(commitlog.ProblemSyncLate, s.Tenant, "The sync %q of the tenant %q is late, so revocations may not reach pemba.", s.Name, s.Tenant)
+		case len(s.Faults) > 0:
+			add(commitlog.ProblemSyncFaulty, s.Tenant, `The sync %q of the tenant %q has faults, which "pemba sync list" shows.`, s.Name, s.Tenant)
+		}
+	}
+	return list
+}
