@@ -35,7 +35,7 @@ def start_kubernetes():
     run("sh", "-ec", """kubectl config set-cluster test --server https://127.0.0.1:6443 --insecure-skip-tls-verify
         kubectl config set-credentials test --token test; kubectl config set-context test --cluster test --user test; kubectl config use-context test""")
     wait_for("the API server", lambda: succeeds("kubectl", "get", "--raw", "/readyz"))
-    start("controllers", "kube-controller-manager", "--kubeconfig=kubeconfig", "--controllers=statefulset,deployment,replicaset,serviceaccount,garbagecollector", "--leader-elect=false", "--secure-port=0")
+    start("controllers", "kube-controller-manager", "--kubeconfig=kubeconfig", "--controllers=statefulset,job,deployment,replicaset,serviceaccount,garbagecollector", "--leader-elect=false", "--secure-port=0")
     kubectl("create", "namespace", "authz")
     kubectl("label", "namespace", "authz", "pod-security.kubernetes.io/enforce=restricted")
     wait_for("the controllers", lambda: succeeds("kubectl", "-n", "authz", "get", "serviceaccount", "default"))
@@ -112,7 +112,7 @@ def check_as_dependency():
         assert "\n    team: authz" in text and "\n    owner: ann" in text, text
     manifests = run(*template, stdin=json.dumps(values))
     objects = json.loads(run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-o", "json", "-f", "-", stdin=manifests))
-    pods = {item["metadata"]["name"]: item["spec"]["template"] for item in objects["items"] if "template" in item.get("spec", {})}
+    pods = {item["metadata"]["name"]: item["spec"]["template"] for item in objects["items"] if item["kind"] in ["StatefulSet", "Deployment"]}
     assert sorted(pods) == ["shop-pemba", "shop-pemba-nonvoter", "shop-pemba-sync-a"], sorted(pods)
     for name, pod in pods.items():
         spec = pod["spec"]
@@ -141,11 +141,31 @@ def create_secrets():
     os.chown(WORK / "backups", 10001, 10001)
 
 
+def helm(*args, stdin=""):
+    """Runs Helm, and plays the kubelet for the pod of its hook. Returns whether Helm has succeeded, and what the hook has printed."""
+    process, printed, seen = subprocess.Popen(["helm", "-n", "authz", *args], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, text=True), "", set()
+    process.stdin.write(stdin)
+    process.stdin.close()
+    while process.poll() is None:
+        for pod in get("pods", "-l", "app.kubernetes.io/name=pemba-rollout-check")["items"]:
+            if pod["status"]["phase"] == "Pending" and pod["metadata"]["uid"] not in seen:
+                seen.add(pod["metadata"]["uid"])
+                container = pod["spec"]["containers"][0]
+                source = container["env"][0]["valueFrom"]["configMapKeyRef"]
+                state = get("configmap", source["name"])["data"][source["key"]]
+                hook = subprocess.run(["pemba", *[arg.replace("$(ROLLOUT)", state) for arg in container["args"]], "--timeout=1s"], capture_output=True, text=True)
+                printed += hook.stdout + hook.stderr
+                status = {"status": {"phase": "Failed" if hook.returncode else "Succeeded"}}
+                kubectl("patch", "pod", pod["metadata"]["name"], "--subresource=status", "--type=merge", "-p", json.dumps(status))
+    return process.returncode == 0, printed
+
+
 def install(pods, **values):
     """Installs the chart, and returns the pods that the API server has admitted."""
     values = {"tls": {"existingSecret": "pemba-tls"}, "keys": {"lines": (WORK / "keys.txt").read_text().splitlines()},
               "iam": {"existingSecret": "pemba-iam"}, "backup": {"to": "/backups", "existingClaim": "backups"}, **values}
-    run("helm", "upgrade", "--install", "pemba", CHART, "-n", "authz", "-f", "-", stdin=json.dumps(values))
+    is_installed, printed = helm("upgrade", "--install", "pemba", CHART, "-f", "-", stdin=json.dumps(values))
+    assert is_installed, printed
     wait_for(f"{pods} pods", lambda: len(get("pods")["items"]) == pods)
     return get("pods")["items"]
 
@@ -247,6 +267,13 @@ def check_chart():
     print("chart: three voters and a nonvoter answer curl, Python and Node.js", flush=True)
 
     check_sync(pemba)
+
+    machines["pemba-0"].stop()
+    is_upgraded, printed = helm("upgrade", "pemba", CHART, "--reuse-values", "--set", "podAnnotations.a=b")
+    assert not is_upgraded and "delete pod/pemba-0" in printed, printed
+    kubectl("delete", "job", "pemba-rollout-check", "--cascade=foreground")
+    start_all([pod for pod in pods if pod["metadata"]["name"] == "pemba-0"])
+    print("chart: an upgrade is refused while a voter is down", flush=True)
 
     for pod in reversed(pods):
         machine = machines[pod["metadata"]["name"]]

@@ -167,7 +167,7 @@ networkPolicy:
   enabled: true
   # Who else reaches the client port, as in "from" of a NetworkPolicy. Empty: everybody.
   clients: []
-  # Who reaches the admin port. Empty: only the kubelet.
+  # Who reaches the admin port. Empty: only the kubelet, and the chart's hook.
   monitoring:
     - namespaceSelector:
         matchLabels: {kubernetes.io/metadata.name: monitoring}

@@ -42,6 +42,12 @@ app.kubernetes.io/name: pemba-sync
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* Selects the pod of the hook. It is no node, so its name differs, too. */}}
+{{- define "pemba.hookSelector" -}}
+app.kubernetes.io/name: pemba-rollout-check
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{/*
 The metadata of an object, except its name. The argument is a dict with the root context as "root", and optionally the
 object's own "labels" and "annotations". The chart's labels win over the common ones, because selectors depend on them.

@@ -14,6 +14,10 @@ spec:
       from:
         - podSelector:
             matchLabels: {{- include "pemba.selector" . | nindent 14 }}
+    - ports: [{port: 9464}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "pemba.hookSelector" . | nindent 14 }}
     {{- end }}
     - ports: [{port: 50051}]
       {{- with .Values.networkPolicy.clients }}
