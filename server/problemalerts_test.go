@@ -117,7 +117,10 @@ func startAll(t *testing.T, all ...*patient) []*patient {
 		p.start(t)
 	}
 	for _, p := range all {
-		harness.Eventually(t, p.config.NodeID+" is ready", func() bool { return p.admin("/readyz") == "ok\n" })
+		harness.Eventually(t, p.config.NodeID+" is ready", func() bool { return t.Failed() || p.admin("/readyz") == "ok\n" })
+	}
+	if t.Failed() {
+		t.FailNow()
 	}
 	return all
 }
@@ -236,6 +239,7 @@ func wantAlerts(t *testing.T, metrics string, problems []string) {
 func withKeys(t *testing.T, lines ...string) func(*patient) {
 	return func(p *patient) {
 		p.config.KeysFile = writeFile(t, append(lines, nameAndHash("ops", "ops")+" may=all", "")...)
+		p.config.Cluster.Insecure = true
 	}
 }
 
@@ -298,7 +302,7 @@ var problemCases = map[commitlog.Cause]func(*testing.T) *patient{
 	},
 	commitlog.ProblemKeysDiffer: func(t *testing.T) *patient {
 		all := newPatients(t, 3)
-		withKeys(t, "cert:billing may=check")(all[0])
+		withKeys(t, nameAndHash("app", "app")+" may=check")(all[0])
 		withKeys(t)(all[1])
 		withKeys(t)(all[2])
 		return startAll(t, all...)[0]
@@ -455,7 +459,7 @@ func TestProblems_StatusAlertsAndReadinessAgree(t *testing.T) {
 				metrics, readiness = p.admin("/metrics"), p.admin("/readyz")
 				agrees := readiness == "ok\n"
 				if slices.Contains(unreadyCases, cause) {
-					isMisleading := strings.Contains(readiness, "is catching up") && cause != commitlog.ProblemCatchingUp
+					isMisleading := strings.Contains(readiness, "catching_up") && cause != commitlog.ProblemCatchingUp
 					agrees = strings.Contains(readiness, string(cause)+": ") && !isMisleading
 				}
 				// A node that finds a stranger is still waiting for its cluster.

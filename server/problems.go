@@ -61,9 +61,9 @@ func (j *judge) problems(ctx context.Context, nodes []commitlog.NodeStatus) []co
 // ownProblems returns the problems of this node, which own describes, and those that its backend knows.
 func (j *judge) ownProblems(own commitlog.NodeStatus, isServing bool) []commitlog.Problem {
 	list := problemsOf(own, !isServing)
-	if err := j.node.JoinError(); err != nil && !own.Ready {
-		list = slices.DeleteFunc(list, func(p commitlog.Problem) bool { return p.Cause == commitlog.ProblemCatchingUp })
-		list = append(list, newProblem(commitlog.ProblemCatchingUp, own.ID, "The node waits for its cluster: %v.", err))
+	isCatchingUp := func(p commitlog.Problem) bool { return p.Cause == commitlog.ProblemCatchingUp }
+	if i, err := slices.IndexFunc(list, isCatchingUp), j.node.JoinError(); i >= 0 && err != nil {
+		list[i].Detail = fmt.Sprintf("The node waits for its cluster: %v.", err)
 	}
 	return append(list, j.node.problems()...)
 }
@@ -175,7 +175,7 @@ func (j *judge) tenantProblems(ctx context.Context) (list []commitlog.Problem) {
 		list = append(list, p)
 	}
 	if fullest := j.node.Stats().Fullest; fullest.Share > largeTenant && authz.RightsOf(ctx).Reaches(fullest.Tenant) {
-		add(commitlog.ProblemLargeTenant, fullest.Tenant, "The tenant %q has %.0f %% of the tuple versions that a tenant can have.", fullest.Tenant, 100*fullest.Share)
+		add(commitlog.ProblemLargeTenant, fullest.Tenant, "The tenant %q has reached %.0f %% of the limit of tuple versions.", fullest.Tenant, 100*fullest.Share)
 	}
 	for _, s := range j.service.OldestSyncs(ctx) {
 		switch {

@@ -22,7 +22,8 @@ const maxBareRequest = 256 << 10
 func Register(server *guard.Server, c Config) {
 	b := base{service: c.Service, heartbeat: cmp.Or(c.Heartbeat, 5*time.Second), log: server.Log, tracer: server.Tracer, slow: server.SlowLog}
 	cluster := &clusterServer{
-		base: b, node: c.Node, raft: c.Raft, version: c.Version, backupRecord: c.BackupRecord, problems: c.Problems, diagnose: c.Diagnose, backups: &work.Budget{Limit: 1},
+		base: b, node: c.Node, raft: c.Raft, version: c.Version, backupRecord: c.BackupRecord, problems: c.Problems, diagnose: c.Diagnose,
+		backups: &work.Budget{Limit: 1},
 	}
 	server.Register(
 		guard.Service{Desc: &pembav1.PermissionService_ServiceDesc, Impl: newPermissionServer(b, server.Meter), Rules: permissionRules, Status: statusOf},

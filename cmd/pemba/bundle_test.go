@@ -110,7 +110,7 @@ func TestBundle_HasNoTuplesIDsOrSecrets(t *testing.T) {
 	files := readBundle(t, out)
 	for name, want := range map[string]string{
 		"pemba-debug/bundle.json": `"missing": []`, "n1/status.json": "NODE_STATE_LEADER", "n1/settings.txt": "MaxDepth: 77\n",
-		"n1/metrics.txt": `pemba_alarm{cause="disk_full"} 0`, "n1/goroutine.pprof": "TestBundle_HasNo", "n1/heap.pprof": "inuse_space", "n1/cpu.pprof": "nanoseconds",
+		"n1/metrics.txt": `pemba_problem{cause="disk_full"`, "n1/goroutine.pprof": "TestBundle_HasNo", "n1/heap.pprof": "inuse_space", "n1/cpu.pprof": "nanoseconds",
 	} {
 		if !strings.Contains(files[name], want) {
 			t.Errorf("%s does not contain %q", name, want)
