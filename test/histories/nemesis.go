@@ -38,7 +38,7 @@ type fault struct {
 	// net marks faults that leave the processes running, such as network cuts, delays and wrong
 	// clocks. A second nemesis injects them, so they overlap with the other faults.
 	net bool
-	// byNameOnly marks faults that take so long that they run only if a test names them.
+	// byNameOnly marks faults that take long, or stop the writes of all nodes. They run only if a test names them.
 	byNameOnly bool
 }
 
@@ -72,7 +72,7 @@ var faults = []fault{
 	{name: "slow disks", inject: (*nemesis).slowAllDisks, possible: hasFaultHooks, net: true},
 	{name: "hanging disk", inject: (*nemesis).hangDisk, possible: hasFaultHooks, net: true},
 	{name: "hanging disk of the leader", inject: (*nemesis).hangDisk, leader: true, possible: hasFaultHooks, net: true},
-	{name: "hanging disks", inject: (*nemesis).hangAllDisks, possible: hasFaultHooks, net: true},
+	{name: "hanging disks", inject: (*nemesis).hangAllDisks, possible: hasFaultHooks, net: true, byNameOnly: true},
 	{name: "hanging disks until reads would be stale", inject: (*nemesis).requireReadsInAStall, possible: hasFaultHooks, byNameOnly: true},
 	{name: "sick disk until the leader is replaced", inject: (*nemesis).requireReplacement, leader: true, possible: hasFaultHooks, byNameOnly: true},
 	{name: "slow network", inject: (*nemesis).slowNetwork, possible: hasFaultHooks, net: true},
@@ -84,13 +84,13 @@ var faults = []fault{
 	{name: "all clocks step", inject: (*nemesis).stepAllClocks, possible: hasFaultHooks, net: true},
 	{name: "clocks jump", inject: (*nemesis).jumpClocks, possible: hasFaultHooks, net: true},
 	{name: "all clocks jump ahead", inject: (*nemesis).jumpAllClocksAhead, possible: hasFaultHooks, net: true},
-	{name: "leap of both clocks", inject: (*nemesis).leapClocks, possible: canLeap, net: true},
-	{name: "leap of both clocks of the leader", inject: (*nemesis).leapClocks, leader: true, possible: canLeap, net: true},
+	{name: "leap of both clocks", inject: (*nemesis).leapClocks, possible: canLeap, net: true, byNameOnly: true},
+	{name: "leap of both clocks of the leader", inject: (*nemesis).leapClocks, leader: true, possible: canLeap, net: true, byNameOnly: true},
 	{name: "sync error", inject: (*nemesis).breakDisk, possible: hasFaultHooks},
 	{name: "sync error of the leader", inject: (*nemesis).breakDisk, leader: true, possible: hasFaultHooks},
 	{name: "full disk", inject: (*nemesis).fillDisk, possible: (*cluster).hasDisks},
 	{name: "full disk of the leader", inject: (*nemesis).fillDisk, leader: true, possible: (*cluster).hasDisks},
-	{name: "full disks", inject: (*nemesis).fillAllDisks, possible: (*cluster).hasDisks},
+	{name: "full disks", inject: (*nemesis).fillAllDisks, possible: (*cluster).hasDisks, byNameOnly: true},
 	{name: "broken disk", inject: (*nemesis).breakFiles, possible: (*cluster).hasDisks},
 	{name: "broken disk of the leader", inject: (*nemesis).breakFiles, leader: true, possible: (*cluster).hasDisks},
 	{name: "power loss", inject: (*nemesis).losePower, possible: (*cluster).hasDisks},

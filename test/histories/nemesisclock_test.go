@@ -28,8 +28,9 @@ func TestHistory_FaultsOfAllNodes(t *testing.T) {
 		t.Skip("takes minutes; set PEMBA_SIM")
 	}
 	for _, nodes := range []int{3, 5} {
-		p := plan{setup: setup{program: buildProgram(t, true), nodes: nodes, disk: 192 << 20}, seed: seed, length: max(roundTime, length/3)}
-		p.faults = []string{"hanging disks", "slow disks", "full disks", "kill all", "restart the leader", "leap of both clocks", "leap of both clocks of the leader"}
+		p := plan{setup: setup{program: buildProgram(t, true), nodes: nodes, cut: true, disk: 192 << 20}, seed: seed, length: max(roundTime, length/2)}
+		p.faults = []string{"hanging disks", "slow disks", "full disks", "kill all", "restart the leader", "cut off", "transfer",
+			"leap of both clocks", "leap of both clocks of the leader"}
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) { runPlan(t, p) })
 	}
 	p := plan{setup: setup{program: buildProgram(t, true), nodes: 3}, seed: seed, length: roundTime, faults: []string{"hanging disks until reads would be stale"}}
