@@ -15,7 +15,7 @@ import (
 type Findings struct {
 	// Faults would hold back grants, or make a follower compare a relation in full all the time.
 	Faults []string
-	// Warnings describes probable mistakes in the queries.
+	// Warnings describes probable mistakes in the queries, and in the settings for standbys.
 	Warnings []string
 }
 
@@ -30,6 +30,12 @@ func Check(ctx context.Context, file *syncfile.File, database pgconnect.Config) 
 	defer db.Close()
 	db.Use(file)
 	var found Findings
+	found.Warnings, err = db.StandbyWarnings(ctx)
+	if errors.As(err, new(*postgres.SetupError)) && db.IsConnected(ctx) {
+		found.Warnings = []string{err.Error()}
+	} else if err != nil {
+		return Findings{}, err
+	}
 	for _, relation := range file.Relations {
 		// Each relation gets its own snapshot, because a query that fails ends one.
 		snapshot, err := db.Snapshot(ctx)

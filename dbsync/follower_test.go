@@ -677,3 +677,19 @@ func TestFollower_KeepsSingleRelations(t *testing.T) {
 	s.awaitFaults(f)
 	s.wantNoDifference()
 }
+
+func TestCheck_WarnsOfStandbysThatCannotBePromoted(t *testing.T) {
+	t.Parallel()
+	server := pgtest.Start(t, "wal_level=logical", "synchronous_commit=local", "synchronous_standby_names=ANY 1 (east, analytics, away, pg_receivewal, *)")
+	db := server.NewDatabase(t)
+	server.Query(t, "SELECT pg_create_logical_replication_slot('away', 'pgoutput')")
+	pgtest.Query(t, db.SuperuserURL, "GRANT EXECUTE ON FUNCTION pg_get_replication_slots TO PUBLIC")
+	for _, options := range []string{"true&application_name=east", "database&application_name=analytics", "true&application_name=pg_receivewal"} {
+		pgtest.Connect(t, db.SuperuserURL+"&replication="+options)
+	}
+	found, err := Check(t.Context(), harness.Must(syncfile.Parse("sync.yaml", []byte(shopFile))), pgconnect.Config{URL: db.FollowerURL})
+	harness.NoError(t, err)
+	if want := []string{"'ANY 1 (east)'", `"analytics"`, `"pg_receivewal"`, `"away"`}; !slices.EqualFunc(found.Warnings, want, strings.Contains) {
+		t.Errorf("got the warnings %q, want %q", found.Warnings, want)
+	}
+}

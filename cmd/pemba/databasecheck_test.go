@@ -64,6 +64,7 @@ func TestDatabaseCheck_Standbys(t *testing.T) {
 	g := pgtest.StartGroup(t, pgtest.GroupConfig{Standbys: 1})
 	url := g.Primary.NewDatabase(t).OwnerURL
 	expect(t, cli.ExitOK, "the only standby", "database", "check", "--database", url)
+	expect(t, cli.ExitOK, "the star in synchronous_standby_names", "database", "check", "--database", url)
 	g.Detach(t)
 	expect(t, cli.ExitNo, "no standby has confirmed", "database", "check", "--database", url)
 	g.Primary.Set(t, "synchronous_standby_names", "")

@@ -79,3 +79,15 @@ func (db *DB) Source(ctx context.Context) (string, error) {
 	}
 	return "postgres:" + rows[0][0] + "/" + rows[0][1], nil
 }
+
+// StandbyWarnings describes the settings with which a follower could stay on a primary that has been replaced.
+func (db *DB) StandbyWarnings(ctx context.Context) ([]string, error) {
+	if err := db.work.open(ctx); err != nil {
+		return nil, err
+	}
+	standbys, err := pgconnect.ReadStandbys(ctx, db.work.pg)
+	if err != nil {
+		return nil, fmt.Errorf("list the standbys: %w", queryError(ctx, err))
+	}
+	return standbys.Warnings(), nil
+}

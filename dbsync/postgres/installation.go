@@ -46,7 +46,7 @@ func (db *DB) notInstalled() error {
 func (db *DB) Load(ctx context.Context) (Installation, error) {
 	rows, err := db.work.query(ctx, fmt.Sprintf(`SELECT %[1]s, %[2]s, destination, registration IS NOT NULL, compared
 		FROM %[3]s.state, %[3]s.lease WHERE NOT EXISTS (SELECT FROM %[3]s.marks LIMIT 0)`, storedDefinition(db.name), db.currentVersion(), db.schema))
-	if db.isConnected(ctx) && (isSetupError(err) || err == nil && len(rows) == 0) {
+	if db.IsConnected(ctx) && (isSetupError(err) || err == nil && len(rows) == 0) {
 		return Installation{}, db.notInstalled()
 	}
 	if err != nil {
@@ -118,7 +118,7 @@ func (db *DB) commitFenced(ctx context.Context, action, statements string) error
 	return nil
 }
 
-// isConnected reports whether the connection has outlived the last error, which then concerns only its statement.
-func (db *DB) isConnected(ctx context.Context) bool {
+// IsConnected reports whether the connection has outlived the last error, which then concerns only its statement.
+func (db *DB) IsConnected(ctx context.Context) bool {
 	return ctx.Err() == nil && db.work.pg != nil && !db.work.pg.IsClosed()
 }

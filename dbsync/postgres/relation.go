@@ -67,7 +67,7 @@ func (db *DB) verifyRelations(ctx context.Context, isPatient bool) error {
 		switch {
 		case err == nil:
 			r.layout, r.err = l, nil
-		case !db.isConnected(ctx) || waits && isTransient(err):
+		case !db.IsConnected(ctx) || waits && isTransient(err):
 			return err
 		default:
 			db.fail(r, err)

@@ -187,12 +187,14 @@ func (c *checker) checkConnections(ctx context.Context) error {
 
 // checkStandbys commits a transaction that waits for the synchronous standby, and changes no table.
 func (c *checker) checkStandbys(ctx context.Context) error {
-	var names string
-	var connected int
-	err := c.conn.QueryRow(ctx, `SELECT current_setting('synchronous_standby_names'), count(*) FROM pg_stat_replication`).Scan(&names, &connected)
+	standbys, err := pgconnect.ReadStandbys(ctx, c.conn.PgConn())
 	if err != nil {
 		return fmt.Errorf("list the standbys: %w", err)
 	}
+	for _, warning := range standbys.Warnings() {
+		c.report(Warning, "%s", warning)
+	}
+	names, connected := standbys.Setting, standbys.Synchronous()
 	limited, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	began := time.Now()
@@ -204,10 +206,10 @@ func (c *checker) checkStandbys(ctx context.Context) error {
 	case err != nil:
 		return fmt.Errorf("commit a transaction: %w", err)
 	case names == "":
-		c.report(Warning, "a failover can lose acknowledged writes, unless your provider replicates the storage; set synchronous_standby_names = 'ANY 1 (*)'")
+		c.report(Warning, "a failover can lose acknowledged writes, unless your provider replicates the storage; %s", standbys.Advice())
 	case connected < 2:
-		c.report(Warning, "writes stop whenever the only standby is down; add a second one, and set synchronous_standby_names = 'ANY 1 (*)'")
+		c.report(Warning, "writes stop whenever the only standby is down; add a second one, and list its application_name in synchronous_standby_names")
 	}
-	c.report(OK, "a commit took %v (connected standbys: %d)", took, connected)
+	c.report(OK, "a commit took %v (synchronous standbys: %d)", took, connected)
 	return nil
 }
