@@ -30,7 +30,9 @@ type matcher struct {
 	wanted map[joinedPair]*condition
 	// expired holds the expiries of the rows that have expired by now.
 	expired map[pair]int64
-	// bad holds the bad rows. No pair is in both bad and wanted.
+	// disputed holds the latest expiry of valid rows that no single tuple can express. No pair is also in wanted.
+	disputed map[pair]int64
+	// bad holds the bad rows. A pair that also has a valid row is in wanted, too.
 	bad map[pair]BadRow
 
 	// undeclared holds the rows of a shared query that belong to none of its relations.
@@ -43,7 +45,8 @@ type matcher struct {
 func newMatcher(r *rules, shape tuple.Shape, keys keySet, now time.Time) *matcher {
 	return &matcher{
 		rules: r, shape: shape, keys: keys, now: now.UnixNano(),
-		wanted: map[joinedPair]*condition{}, expired: map[pair]int64{}, bad: map[pair]BadRow{}, undeclared: map[BadRow]bool{},
+		wanted: map[joinedPair]*condition{}, expired: map[pair]int64{}, disputed: map[pair]int64{},
+		bad: map[pair]BadRow{}, undeclared: map[BadRow]bool{},
 	}
 }
 
@@ -77,9 +80,6 @@ func (m *matcher) addRow(r postgres.Row) {
 		m.expired[p] = max(m.expired[p], r.Expires)
 		return
 	}
-	if _, isBad := m.bad[p]; isBad {
-		return
-	}
 	switch {
 	case m.shape.IsWildcard && r.Subject != tuple.Wildcard:
 		m.addBad(p, `the subject of a wildcard must be "*"`, true)
@@ -100,8 +100,6 @@ func (m *matcher) addIdentified(p pair, c condition) {
 	if err == nil {
 		err = m.rules.graph.CheckTuple(tupleOf(m.shape, p, c))
 	}
-	key := p.join()
-	earlier, isRepeated := m.wanted[key]
 	switch {
 	case err != nil:
 		m.addBad(p, err.Error(), true)
@@ -109,19 +107,56 @@ func (m *matcher) addIdentified(p pair, c condition) {
 		m.addBad(p, "the row has a context, but no caveat", true)
 	case m.rules.isSingle(m.shape) && !store.FitsSingle(tupleOf(m.shape, p, c)):
 		m.addBad(p, "the relation is single, so its tuple cannot have a userset, a wildcard or an expiry", true)
-	case isRepeated && *earlier != c:
-		m.addBad(p, "two rows disagree about the caveat, the context or the expiry", true)
+	default:
+		m.addValid(p, c)
+	}
+}
+
+// addValid merges a valid row with the earlier ones of its pair. The tuple is that of the row which holds whenever
+// any of them does, in whatever order they come.
+func (m *matcher) addValid(p pair, c condition) {
+	key := p.join()
+	if latest, isDisputed := m.disputed[p]; isDisputed {
+		// Only a row without a caveat can cover rows of which neither covers the other.
+		if !(condition{expires: latest}).implies(c) {
+			m.disputed[p] = laterExpiry(latest, c.expires)
+			return
+		}
+		delete(m.disputed, p)
+	}
+	switch earlier := m.wanted[key]; {
 	case c == condition{}:
 		m.wanted[key] = noCondition
-	default:
+	case earlier == nil || earlier.implies(c):
 		m.wanted[key] = new(c)
+	case !c.implies(*earlier):
+		m.disputed[p] = laterExpiry(earlier.expires, c.expires)
+		delete(m.wanted, key)
 	}
+}
+
+// laterExpiry returns the later of two expiries, of which 0 is the latest.
+func laterExpiry(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return 0
+	}
+	return max(a, b)
 }
 
 // addBad records a bad row. canMatter says that a check could depend on the tuple that the row stands for.
 func (m *matcher) addBad(p pair, problem string, canMatter bool) {
-	delete(m.wanted, p.join())
-	m.bad[p] = BadRow{Shape: m.shape, Object: p.object, Subject: p.subject, Problem: problem, HoldsBackGrants: canMatter && !m.rules.onlyGrants(m.shape)}
+	// The order of the rows must not decide which problem of a pair is reported.
+	if earlier, isBad := m.bad[p]; !isBad || problem < earlier.Problem {
+		m.bad[p] = BadRow{Shape: m.shape, Object: p.object, Subject: p.subject, Problem: problem, HoldsBackGrants: canMatter && !m.rules.onlyGrants(m.shape)}
+	}
+}
+
+// endRows turns the disputed pairs into bad rows. Further calls do nothing.
+func (m *matcher) endRows() {
+	for p := range m.disputed {
+		m.addBad(p, "several rows have different caveats or contexts, and none of them covers the others", true)
+	}
+	m.disputed = nil
 }
 
 // addStored adds a tuple of pemba. Each tuple must be added once. Tuples of other shapes are ignored.
@@ -129,6 +164,7 @@ func (m *matcher) addStored(t tuple.Tuple) {
 	if t.Shape() != m.shape {
 		return
 	}
+	m.endRows()
 	m.stored++
 	p := pairOf(&t)
 	key := p.join()
@@ -168,6 +204,7 @@ func (m *matcher) dropEarlyBans(differences []Difference, now time.Time) []Diffe
 // finish returns the differences and the bad rows, both sorted by object and subject. now is a time after
 // the stored tuples were read, so that a tuple that has expired since the rows were read is not missing.
 func (m *matcher) finish(now time.Time, marked keySet) ([]Difference, []BadRow) {
+	m.endRows()
 	differences := slices.Grow(m.differences, len(m.wanted))
 	for key, c := range m.wanted {
 		if c.expires == 0 || c.expires > now.UnixNano() {

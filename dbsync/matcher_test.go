@@ -1,6 +1,7 @@
 package dbsync
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -71,6 +72,7 @@ func TestMatcher_SkipsABadRowUnlessItMayTakeAccessAway(t *testing.T) {
 	good := postgres.Row{Object: "a", Subject: "ann"}
 	wrongContext := postgres.Row{Object: "a", Subject: "ann", Caveat: "limit", Context: `{"max": "many"}`}
 	expiring := postgres.Row{Object: "a", Subject: "ann", Expires: in(time.Hour)}
+	limited := postgres.Row{Object: "a", Subject: "ann", Caveat: "limit"}
 	for _, test := range []struct {
 		shape   string
 		rows    []postgres.Row
@@ -87,7 +89,7 @@ func TestMatcher_SkipsABadRowUnlessItMayTakeAccessAway(t *testing.T) {
 		{"doc#banned@user", []postgres.Row{{Object: "a", Subject: "a nn"}}, "the subject is not a valid ID", false},
 		{"doc#banned@user", []postgres.Row{{Subject: "ann"}}, "the object is NULL", true},
 		{"doc#banned@user", []postgres.Row{wrongContext}, "caveat.context", true},
-		{"doc#banned@user", []postgres.Row{good, expiring, good}, "two rows disagree", true},
+		{"doc#banned@user", []postgres.Row{limited, expiring, limited}, "different caveats", true},
 		{"doc#banned@team#member", []postgres.Row{{Object: "a", Subject: "x y"}}, "the subject is not a valid ID", true},
 		{"team#member@user", []postgres.Row{{Object: "x y", Subject: "ann"}}, "the object is not a valid ID", true},
 	} {
@@ -96,7 +98,7 @@ func TestMatcher_SkipsABadRowUnlessItMayTakeAccessAway(t *testing.T) {
 			t.Errorf("%s, %+v: got %v and %+v; want only a bad row with %q and HoldsBackGrants %v", test.shape, test.rows, differences, bad, test.problem, test.holds)
 		}
 	}
-	for _, rows := range [][]postgres.Row{{wrongContext}, {good, wrongContext}, {wrongContext, good}, {good, expiring}} {
+	for _, rows := range [][]postgres.Row{{wrongContext}, {limited, expiring}} {
 		differences, _ := match(t, "doc#viewer@user", rows, "doc:a#viewer@user:ann")
 		wantLines(t, "the old grant", differences, "surplus  doc:a#viewer@user:ann")
 		differences, _ = match(t, "doc#banned@user", rows, "doc:a#banned@user:ann")
@@ -119,6 +121,47 @@ func TestMatcher_BanThatOnlyTheClusterTakesForExpiredIsABadRow(t *testing.T) {
 		differences, bad := m.finish(testNow, keySet{})
 		if len(bad) != wantBad || len(differences) != 2-wantBad || wantBad > 0 && (bad[0].Subject != "short" || !bad[0].HoldsBackGrants) {
 			t.Errorf("%s: got %v and the bad rows %v, want %d bad rows that hold back grants", shape, differences, bad, wantBad)
+		}
+	}
+}
+
+func TestMatcher_MergesTheRowsOfOneTupleInAnyOrder(t *testing.T) {
+	row := func(caveat, context string, expires int64) postgres.Row {
+		return postgres.Row{Object: "a", Subject: "ann", Caveat: caveat, Context: context, Expires: expires}
+	}
+	forever, hour, day := row("", "", 0), row("", "", in(time.Hour)), row("", "", in(24*time.Hour))
+	one, two, invalid := row("limit", `{"max": 1}`, 0), row("limit", `{"max": 2}`, 0), row("limits", "", 0)
+	const none = "no tuple"
+	for _, test := range []struct {
+		rows []postgres.Row
+		// want is the text of the tuple after its subject.
+		want string
+		bad  int
+	}{
+		{[]postgres.Row{forever, hour, day}, "", 0},
+		{[]postgres.Row{hour, day, row("", "", 1)}, "[expiration:2030-01-02T00:00:00Z]", 0},
+		{[]postgres.Row{one, two, hour, forever}, "", 0},
+		{[]postgres.Row{one, row("limit", `{"max":1}`, 0)}, `[limit:{"max":1}]`, 0},
+		{[]postgres.Row{invalid, forever}, "", 1},
+		{[]postgres.Row{one, two, day}, none, 1},
+		{[]postgres.Row{one, hour, day}, none, 1},
+	} {
+		for i := range 2 * len(test.rows) {
+			first := i / 2
+			rows := slices.Concat(test.rows[first:], test.rows[:first])
+			if i%2 == 1 {
+				slices.Reverse(rows)
+			}
+			for _, relation := range []string{"viewer", "banned"} {
+				differences, bad := match(t, "doc#"+relation+"@user", rows)
+				got := none
+				if len(differences) > 0 {
+					_, got, _ = strings.Cut(differences[0].String(), "@user:ann")
+				}
+				if got != test.want || len(bad) != test.bad {
+					t.Errorf("%s, %v: got %q and the bad rows %v, want %q and %d", relation, rows, got, bad, test.want, test.bad)
+				}
+			}
 		}
 	}
 }
