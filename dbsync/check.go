@@ -36,6 +36,11 @@ func Check(ctx context.Context, file *syncfile.File, database pgconnect.Config) 
 	} else if err != nil {
 		return Findings{}, err
 	}
+	if _, err := db.Source(ctx); errors.As(err, new(*postgres.SetupError)) {
+		found.Faults = append(found.Faults, err.Error())
+	} else if err != nil {
+		return Findings{}, err
+	}
 	for _, relation := range file.Relations {
 		// Each relation gets its own snapshot, because a query that fails ends one.
 		snapshot, err := db.Snapshot(ctx)

@@ -108,7 +108,7 @@ func (f *Follower) Run(ctx context.Context) error {
 		}
 		f.logError(err)
 		for errors.Is(err, errReleased) {
-			sleep(ctx, idleInterval)
+			sleep(ctx, time.Second)
 			_, _, err = f.readSync(ctx)
 		}
 		sleep(ctx, backoff)
@@ -186,12 +186,8 @@ func isPermanent(err error) bool {
 var errReleased = errors.New("the sync has been released")
 
 // register makes this follower the only writer of its shapes, and returns its first fence.
-func (f *Follower) register(ctx context.Context, db *postgres.DB, shapes []tuple.Shape) (client.SyncFence, error) {
+func (f *Follower) register(ctx context.Context, database string, shapes []tuple.Shape) (client.SyncFence, error) {
 	name := f.config.Name
-	database, err := db.Source(ctx)
-	if err != nil {
-		return client.SyncFence{}, err
-	}
 	isFirst := f.database == ""
 	if !isFirst && database != f.database {
 		// pemba may not notice this, because it forgets the database when a sync is removed.

@@ -648,7 +648,7 @@ func TestSession_FinishesNoRoundAfterAnotherRegistration(t *testing.T) {
 		old := harness.Must(f.newSession(t.Context(), db))
 		err := db.Lead(t.Context(), time.Minute, func() {}, func(ctx context.Context) error {
 			harness.NoError(t, old.register(ctx))
-			harness.Must(f.register(ctx, db, s.file.Shapes()))
+			harness.Must(f.register(ctx, old.database, s.file.Shapes()))
 			s.exec(statement)
 			return old.round(ctx)
 		})
@@ -692,4 +692,17 @@ func TestCheck_WarnsOfStandbysThatCannotBePromoted(t *testing.T) {
 	if want := []string{"'ANY 1 (east)'", `"analytics"`, `"pg_receivewal"`, `"away"`}; !slices.EqualFunc(found.Warnings, want, strings.Contains) {
 		t.Errorf("got the warnings %q, want %q", found.Warnings, want)
 	}
+}
+
+func TestFollower_NamesTheFunctionsThatItMayNotCall(t *testing.T) {
+	s := newShop(t)
+	pgtest.Query(t, s.db.SuperuserURL, "REVOKE EXECUTE ON FUNCTION pg_control_system FROM PUBLIC")
+	remedy := "GRANT EXECUTE ON FUNCTION pg_control_system() TO " + s.db.FollowerRole
+	s.wantRefusal(remedy)
+	found := harness.Must(Check(t.Context(), s.file, pgconnect.Config{URL: s.db.FollowerURL}))
+	if !slices.EqualFunc(found.Faults, []string{remedy}, strings.Contains) {
+		t.Errorf("got the faults %q, want one with %q", found.Faults, remedy)
+	}
+	pgtest.Query(t, s.db.SuperuserURL, remedy)
+	s.follow(FollowerConfig{})
 }

@@ -22,12 +22,12 @@ const (
 	// Between rounds, a follower asks the database for marks every pollInterval. After quietAfter without
 	// work, it asks only every quietPollInterval, which saves processor time on both sides.
 	pollInterval      = 5 * time.Millisecond
-	quietPollInterval = 25 * time.Millisecond
+	quietPollInterval = 30 * time.Millisecond
 	quietAfter        = 2 * time.Second
 
 	// idleInterval is how often an idle follower makes a round. So it notices the changes that leave no marks, a release,
 	// a new schema, and a primary that has been replaced.
-	idleInterval = time.Second
+	idleInterval = 2 * time.Second
 
 	// Stale relations are compared again after minRetryInterval, or after retryFactor times the duration of
 	// their comparison if that is longer. Revocations wait while it runs.
@@ -50,8 +50,8 @@ type session struct {
 	db       *postgres.DB
 	file     *syncfile.File
 	rules    *rules
-	// destination is that of the cluster and the tenant.
-	destination string
+	// database identifies the database, and destination the cluster and the tenant.
+	database, destination string
 	// fence is the fence of the registration, or of the last write.
 	fence client.SyncFence
 	// vanished has a fault for each shape that pemba has registered, but that the definition lacks.
@@ -76,6 +76,10 @@ type session struct {
 
 // newSession reads the definition and the schema, and returns a session that has not registered yet.
 func (f *Follower) newSession(ctx context.Context, db *postgres.DB) (*session, error) {
+	database, err := db.Source(ctx)
+	if err != nil {
+		return nil, err
+	}
 	installed, err := db.Load(ctx)
 	if err != nil {
 		return nil, err
@@ -84,7 +88,9 @@ func (f *Follower) newSession(ctx context.Context, db *postgres.DB) (*session, e
 	if err != nil {
 		return nil, err
 	}
-	s := &session{follower: f, db: db, file: installed.File, compared: map[tuple.Shape]bool{}, stale: map[tuple.Shape][]Fault{}, workedAt: time.Now()}
+	s := &session{
+		follower: f, db: db, database: database, file: installed.File, compared: map[tuple.Shape]bool{}, stale: map[tuple.Shape][]Fault{}, workedAt: time.Now(),
+	}
 	s.destination, err = destinationOf(token)
 	if err != nil {
 		return nil, err
@@ -113,7 +119,7 @@ func (s *session) register(ctx context.Context) error {
 		return err
 	}
 	var err error
-	s.fence, err = f.register(ctx, s.db, shapes)
+	s.fence, err = f.register(ctx, s.database, shapes)
 	if err != nil {
 		return err
 	}
@@ -160,7 +166,11 @@ func (s *session) run(ctx context.Context) error {
 // awaitWork returns when there are new marks, a caller waits for a token, a whole comparison is due, or idleInterval has passed.
 func (s *session) awaitWork(ctx context.Context) error {
 	start := time.Now()
-	for now := start; now.Sub(start) < idleInterval && now.Before(s.compareAt); now = time.Now() {
+	longest := idleInterval
+	if len(s.stale) > 0 {
+		longest = minRetryInterval
+	}
+	for now := start; now.Sub(start) < longest && now.Before(s.compareAt); now = time.Now() {
 		hasMarks, hasCaller, err := s.db.HasWork(ctx)
 		if err != nil {
 			return err

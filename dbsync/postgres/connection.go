@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -63,14 +64,23 @@ func (c *connection) close() {
 // transaction, which the server completes without waiting for the client. So a paused follower holds no
 // locks on rows. A commit that a crash loses is noticed like a restore, so nothing waits for the disk.
 func (c *connection) query(ctx context.Context, statements string) ([][]string, error) {
+	return c.transact(ctx, "off", statements)
+}
+
+// transact runs statements with a value of the setting synchronous_commit.
+func (c *connection) transact(ctx context.Context, synchronousCommit, statements string) ([][]string, error) {
 	if err := c.open(ctx); err != nil {
 		return nil, err
 	}
 	// With the role's own search path, a function in the schema public could replace a built-in one, and forge tokens.
-	const settings = `SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL search_path = pg_catalog, pg_temp;
-		SET LOCAL synchronous_commit = off; SET LOCAL jit = off; SET LOCAL enable_seqscan = off;`
-	return run(ctx, c.pg, settings+statements)
+	// One statement makes all settings, and returns no row.
+	const settings = readCommitted + `SELECT WHERE pg_catalog.concat(pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true),
+		pg_catalog.set_config('synchronous_commit', '%s', true), pg_catalog.set_config('client_min_messages', 'warning', true),
+		pg_catalog.set_config('jit', 'off', true), pg_catalog.set_config('enable_seqscan', 'off', true)) IS NULL;`
+	return run(ctx, c.pg, fmt.Sprintf(settings, synchronousCommit)+statements)
 }
+
+const readCommitted = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED;"
 
 // commit works like query, but if the statements change a row, success means that the synchronous standby has
 // them and all earlier commits. A primary that has been replaced has no such standby. So after a failure,
@@ -82,7 +92,7 @@ func (c *connection) commit(ctx context.Context, statements string) ([][]string,
 	limited, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	c.isUnconfirmed = false
-	rows, err := c.query(limited, "SET LOCAL synchronous_commit = on; SET LOCAL client_min_messages = warning;"+statements)
+	rows, err := c.transact(limited, "on", statements)
 	if ctx.Err() == nil && (c.isUnconfirmed || err != nil && limited.Err() != nil) {
 		err = errors.New("the database has not confirmed a commit; it may have lost its synchronous standby, or may no longer be the primary")
 	}

@@ -32,10 +32,14 @@ type DB struct {
 	targets   map[string][]target
 	// version is the value of currentVersion that Load has seen.
 	version string
+	// isReadCommitted says that Load has seen this default for the isolation level.
+	isReadCommitted bool
 
 	work connection
 	// fence is what Register or Finish last stored in the database.
 	fence client.SyncFence
+	// finished is the snapshot of the last round of that registration. The marks that it has seen are deleted.
+	finished visibility
 
 	// control belongs to Lead, which renews the lease while work is busy with a long comparison.
 	control  connection
@@ -70,9 +74,40 @@ func (db *DB) Close() {
 	db.control.close()
 }
 
+// row returns an item of a FROM clause with the row of the table state or lease. It reads none of the row's earlier versions.
+func (db *DB) row(table string) string {
+	return fmt.Sprintf("(SELECT * FROM %s.%s ORDER BY version DESC LIMIT 1) AS %[2]s", db.schema, table)
+}
+
+// update returns a statement that changes the row of the table state or lease if a condition holds, and then returns a row.
+// The version may be higher than the one that it finds, because the statement may have to wait for another update.
+func (db *DB) update(table, changes, condition string) string {
+	return fmt.Sprintf("UPDATE %s.%s SET version = version + 1, %s WHERE version >= (SELECT version FROM %s) AND (%s) RETURNING 1",
+		db.schema, table, changes, db.row(table), condition)
+}
+
+// unusualFunctions names the built-in functions that a follower needs, and that an administrator may have reserved.
+var unusualFunctions = []string{
+	"pg_control_system", "pg_postmaster_start_time", "pg_stat_get_bgwriter_stat_reset_time", "pg_relation_filenode", "pg_partition_tree",
+	"pg_current_snapshot", "pg_current_xact_id", "pg_visible_in_snapshot", "pg_try_advisory_xact_lock", "hashtext",
+}
+
+// requireFunctions returns a *SetupError unless the role may call the unusualFunctions.
+func (db *DB) requireFunctions(ctx context.Context) error {
+	rows, err := db.work.query(ctx, `SELECT string_agg(oid::regprocedure::text, ', ' ORDER BY proname), quote_ident(current_user) FROM pg_proc
+		WHERE proname = ANY (`+array(unusualFunctions, "name")+") AND oid < 16384 AND NOT has_function_privilege(oid, 'EXECUTE')")
+	if err == nil && rows[0][0] != "" {
+		return setupErrorf("the sync's role may not call built-in functions that followers need; run GRANT EXECUTE ON FUNCTION %s TO %s", rows[0][0], rows[0][1])
+	}
+	return err
+}
+
 // Source identifies the database. It stays the same after a failover or a physical restore, and differs
-// for a copy that was loaded from a dump.
+// for a copy that was loaded from a dump. The errors include *SetupError, also for the other functions that followers need.
 func (db *DB) Source(ctx context.Context) (string, error) {
+	if err := db.requireFunctions(ctx); err != nil {
+		return "", err
+	}
 	rows, err := db.work.query(ctx, `SELECT system_identifier, oid FROM pg_control_system(), pg_database WHERE datname = current_database()`)
 	if err != nil {
 		return "", fmt.Errorf("identify the database: %w", err)

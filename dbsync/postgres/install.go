@@ -2,8 +2,9 @@ package postgres
 
 import (
 	_ "embed"
-	"fmt"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
@@ -25,7 +26,7 @@ func schemaOf(sync string) string { return "pemba_" + sync }
 
 // waiterLock returns the keys of the advisory lock that callers of the function token hold while they wait.
 // The first one is "pemb" in ASCII.
-func waiterLock(sync string) string { return "1885695330, hashtext(" + literal(sync) + ")" }
+func waiterLock(sync string) string { return "1885695330, pg_catalog.hashtext(" + literal(sync) + ")" }
 
 // definitionBody returns the code of the function that holds the text of a file.
 func definitionBody(file *syncfile.File) string {
@@ -39,20 +40,30 @@ var definitionText = regexp.MustCompile(`(?s)^SELECT \$file_\w+\$(.*)\$file_\w+\
 // InstallSQL returns a statement that stores file in the database, and creates or updates everything that its
 // followers need. role is the existing role of the followers. Applying the statement again is harmless.
 func InstallSQL(file *syncfile.File, role string) string {
-	var functions strings.Builder
-	var names, tables []string
+	var names, tables, functions, served, queries []string
 	for _, t := range triggersOf(file.Name, file.Relations...) {
-		fmt.Fprintf(&functions, "  CREATE OR REPLACE FUNCTION %s.%s() RETURNS trigger\n", identifier(schemaOf(file.Name)), t.name())
-		fmt.Fprintf(&functions, "  LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS %s;\n\n", functionBody(t.body()))
 		names = append(names, literal(t.name()))
 		tables = append(tables, literal(tableIdentifier(t.table)))
+		functions = append(functions, functionBody(t.body(unchangedPlaceholder)))
+		var numbers []string
+		for i, relation := range file.Relations {
+			if slices.ContainsFunc(t.targets, func(t target) bool { return t.shape == relation.Shape }) {
+				numbers = append(numbers, strconv.Itoa(i+1))
+			}
+		}
+		served = append(served, literal("{"+strings.Join(numbers, ",")+"}"))
+	}
+	for _, relation := range file.Relations {
+		queries = append(queries, literal("SELECT"+fromClause(relation)+" WHERE false"))
 	}
 	return fill(strings.Replace(installScript, "{{token}}", tokenScript, 1), file.Name,
 		"{{role}}", literal(role),
 		"{{prefix}}", literal(triggerPrefix(file.Name)),
 		"{{tables}}", strings.Join(tables, ", "),
 		"{{triggers}}", strings.Join(names, ", "),
-		"{{functions}}\n", functions.String(),
+		"{{functions}}", strings.Join(functions, ", "),
+		"{{served}}", strings.Join(served, ", "),
+		"{{queries}}", strings.Join(queries, ", "),
 		"{{definition}}", literal(definitionBody(file)),
 		"{{lock}}", waiterLock(file.Name),
 	)

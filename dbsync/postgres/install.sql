@@ -6,9 +6,17 @@ DECLARE
   follower CONSTANT text := {{role}};
   tables CONSTANT regclass[] := ARRAY[{{tables}}]::regclass[];
   triggers CONSTANT text[] := ARRAY[{{triggers}}]::text[];
+  -- Each trigger has the code of its function, and the numbers of the queries that it serves.
+  functions CONSTANT text[] := ARRAY[{{functions}}]::text[];
+  served CONSTANT text[] := ARRAY[{{served}}]::text[];
+  queries CONSTANT text[] := ARRAY[{{queries}}]::text[];
   original_path CONSTANT text := pg_catalog.current_setting('search_path');
   item record;
   state "char";
+  query_number integer;
+  probe refcursor;
+  read_columns text[];
+  unchanged text;
 BEGIN
   PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
   IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = follower) THEN
@@ -35,20 +43,25 @@ BEGIN
     IF EXISTS (SELECT FROM pg_depend JOIN pg_namespace n ON n.oid = refobjid WHERE refclassid = n.tableoid AND nspname = home AND deptype = 'n') THEN
       RAISE 'the schema % is not empty, and does not belong to a sync', home USING HINT = 'Give the sync another name.';
     END IF;
-    -- The tables state and lease have one row each.
+    -- The tables state and lease have one row each. Every update raises its version, so that the index finds the
+    -- current row at once, even while an old snapshot keeps the earlier ones from being vacuumed.
     CREATE TABLE {{schema}}.state (
-      one boolean PRIMARY KEY DEFAULT true CHECK (one),
+      version bigint PRIMARY KEY DEFAULT 0,
       destination text,
       compared text NOT NULL DEFAULT '',
       registration text,
       sequence numeric,
-      oldest_mark xid8 NOT NULL DEFAULT '0',
       rounds bigint NOT NULL DEFAULT 0,
       snapshot pg_snapshot,
       token text,
       obstacle text
-    );
-    CREATE TABLE {{schema}}.lease (one boolean PRIMARY KEY DEFAULT true CHECK (one), holder text, expires timestamptz, renewed timestamptz);
+    ) WITH (vacuum_truncate = false);
+    CREATE TABLE {{schema}}.lease (
+      version bigint PRIMARY KEY DEFAULT 0,
+      holder text,
+      expires timestamptz,
+      renewed timestamptz
+    ) WITH (vacuum_truncate = false);
     CREATE TABLE {{schema}}.marks (
       xid xid8 NOT NULL DEFAULT pg_current_xact_id(),
       is_kept boolean NOT NULL DEFAULT false,
@@ -60,15 +73,51 @@ BEGIN
     CREATE INDEX ON {{schema}}.marks (xid);
     -- Without this, a publication FOR ALL TABLES would forbid deleting marks.
     ALTER TABLE {{schema}}.marks REPLICA IDENTITY FULL;
+  ELSIF NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('{{schema}}.state') AND attname = 'version') THEN
+    RAISE 'the schema % has the tables of an earlier version of pemba', home USING HINT = 'First apply the output of "pemba sync sql --remove".';
   END IF;
-  INSERT INTO {{schema}}.state DEFAULT VALUES ON CONFLICT DO NOTHING;
-  INSERT INTO {{schema}}.lease DEFAULT VALUES ON CONFLICT DO NOTHING;
+  INSERT INTO {{schema}}.state SELECT WHERE NOT EXISTS (SELECT FROM {{schema}}.state);
+  INSERT INTO {{schema}}.lease SELECT WHERE NOT EXISTS (SELECT FROM {{schema}}.lease);
 
   -- Followers run the queries of this file. It is a function, because no privilege lets anybody but the owner change one.
   CREATE OR REPLACE FUNCTION {{schema}}.definition() RETURNS text LANGUAGE sql AS {{definition}};
 
 {{token}}
-{{functions}}
+  FOR i IN 1 .. cardinality(tables) LOOP
+    -- A short-lived view shows which columns of the table a query reads. NULL stands for what cannot be compared by name.
+    read_columns := '{}';
+    FOREACH query_number IN ARRAY served[i]::integer[] LOOP
+      BEGIN
+        PERFORM set_config('search_path', original_path, true);
+        -- A cursor refuses a text with several statements.
+        OPEN probe FOR EXECUTE queries[query_number];
+        CLOSE probe;
+        EXECUTE pg_catalog.concat('CREATE VIEW {{schema}}.probe AS ', queries[query_number]);
+        PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
+        read_columns := read_columns || ARRAY(
+          WITH RECURSIVE used(relation, attribute) AS (
+            SELECT to_regclass('{{schema}}.probe')::oid, 0
+            UNION SELECT refobjid, refobjsubid FROM used JOIN pg_rewrite r ON ev_class = relation AND rulename = '_RETURN'
+              JOIN pg_depend ON classid = r.tableoid AND objid = r.oid AND refclassid = 'pg_class'::regclass
+          ), family(member) AS (SELECT tables[i]::oid UNION SELECT inhrelid FROM pg_inherits JOIN family ON inhparent = member)
+          SELECT own.attname::text FROM used JOIN family ON member = relation JOIN pg_attribute a ON attrelid = relation AND attnum = attribute
+            LEFT JOIN pg_attribute own ON own.attrelid = tables[i] AND own.attname = a.attname AND own.attnum > 0 AND own.attgenerated <> 'v'
+          -- The attribute 0 is a whole row.
+          UNION SELECT NULL FROM used JOIN pg_rewrite ON ev_class = relation AND rulename = '_RETURN' WHERE ev_action::text ~ ':varattno 0 '
+        );
+        DROP VIEW {{schema}}.probe;
+      EXCEPTION WHEN OTHERS THEN
+        -- The trigger then marks every update. "pemba sync check" says what is wrong with the query.
+        read_columns := read_columns || NULL::text;
+      END;
+    END LOOP;
+    SELECT CASE WHEN bool_or(quoted IS NULL) THEN 'false' ELSE format('record_image_eq(ROW(%s), ROW(%s))',
+      string_agg('NEW.' || quoted, ', ' ORDER BY quoted), string_agg('OLD.' || quoted, ', ' ORDER BY quoted)) END
+    INTO unchanged FROM (SELECT DISTINCT '"' || replace(name, '"', '""') || '"' FROM unnest(read_columns) AS name) AS names(quoted);
+    EXECUTE format('CREATE OR REPLACE FUNCTION %I.%I() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS %L',
+      home, triggers[i], overlay(functions[i] PLACING unchanged FROM strpos(functions[i], 'UNCHANGED') FOR length('UNCHANGED')));
+  END LOOP;
+
   -- Remove the triggers that only earlier versions of the file needed.
   FOR item IN
     SELECT proname FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace

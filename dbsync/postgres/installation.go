@@ -44,8 +44,9 @@ func (db *DB) notInstalled() error {
 
 // Load reads the installation, and uses its definition from now on. The errors include *SetupError.
 func (db *DB) Load(ctx context.Context) (Installation, error) {
-	rows, err := db.work.query(ctx, fmt.Sprintf(`SELECT %[1]s, %[2]s, destination, registration IS NOT NULL, compared
-		FROM %[3]s.state, %[3]s.lease WHERE NOT EXISTS (SELECT FROM %[3]s.marks LIMIT 0)`, storedDefinition(db.name), db.currentVersion(), db.schema))
+	rows, err := db.work.query(ctx, fmt.Sprintf(`SELECT %[1]s, %[2]s, destination, registration IS NOT NULL, compared,
+		current_setting('default_transaction_isolation') FROM %[3]s, %[4]s WHERE NOT EXISTS (SELECT FROM %[5]s.marks LIMIT 0)`,
+		storedDefinition(db.name), db.currentVersion(), db.row("state"), db.row("lease"), db.schema))
 	if db.IsConnected(ctx) && (isSetupError(err) || err == nil && len(rows) == 0) {
 		return Installation{}, db.notInstalled()
 	}
@@ -53,6 +54,7 @@ func (db *DB) Load(ctx context.Context) (Installation, error) {
 		return Installation{}, err
 	}
 	row := rows[0]
+	db.isReadCommitted = row[5] == "read committed"
 	// The server logs a parse tree for each verification, so a follower that keeps starting again keeps its results.
 	if row[1] != db.version {
 		file, err := db.parseDefinition(row[0])
@@ -92,9 +94,9 @@ func (db *DB) parseDefinition(body string) (*syncfile.File, error) {
 // Claim binds the sync to a destination if it has none, and replaces Installation.Compared. Call it inside Lead,
 // before the registration in pemba. The error is ErrFenced if the sync has another destination.
 func (db *DB) Claim(ctx context.Context, destination string, compared []string) error {
-	return db.commitFenced(ctx, "bind the sync", fmt.Sprintf(
-		"UPDATE %s.state SET destination = %[2]s, compared = %[3]s WHERE coalesce(destination, %[2]s) = %[2]s AND %[4]s RETURNING 1",
-		db.schema, literal(destination), literal(strings.Join(compared, " ")), db.holdsLease()))
+	changes := fmt.Sprintf("destination = %s, compared = %s", literal(destination), literal(strings.Join(compared, " ")))
+	condition := fmt.Sprintf("coalesce(destination, %s) = %[1]s AND %s", literal(destination), db.holdsLease())
+	return db.commitFenced(ctx, "bind the sync", db.update("state", changes, condition))
 }
 
 // Bind binds the sync to another destination. The followers of the earlier one can finish no further round.
@@ -102,8 +104,8 @@ func (db *DB) Bind(ctx context.Context, destination string) error {
 	if _, err := db.Load(ctx); err != nil {
 		return err
 	}
-	return db.commitFenced(ctx, "bind the sync", fmt.Sprintf(
-		"UPDATE %s.state SET destination = %s, registration = NULL, snapshot = NULL, token = NULL RETURNING 1", db.schema, literal(destination)))
+	changes := "destination = " + literal(destination) + ", registration = NULL, snapshot = NULL, token = NULL"
+	return db.commitFenced(ctx, "bind the sync", db.update("state", changes, "true"))
 }
 
 // commitFenced commits statements on the synchronous standby. It returns ErrFenced if they return no row.

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/pemba-authz/pemba/dbsync/syncfile"
 )
 
 // A layout holds what the verification of one relation has learned. It is valid while the fingerprint stays the same.
@@ -22,8 +24,8 @@ type layout struct {
 	enums, composites []string
 	// functions and operators hold the OIDs of those that the query calls.
 	functions, operators []string
-	// locks holds the statement that locks the listed tables and the views.
-	locks string
+	// locked holds the names of the listed tables and the views, as SQL.
+	locked []string
 	// names is the value of currentNames.
 	names string
 
@@ -61,15 +63,9 @@ func (v *verifier) newLayout(ctx context.Context) (*layout, error) {
 	if err != nil {
 		return nil, err
 	}
-	names := slices.Concat(views...)
-	for _, table := range v.relation.Tables {
-		names = append(names, tableIdentifier(table.Name))
-	}
-	if len(names) > 0 {
-		l.locks = "LOCK " + strings.Join(names, ", ") + " IN ACCESS SHARE MODE;"
-	}
+	l.locked = append(slices.Concat(views...), listedTables(v.relation)...)
 	// Locking checks the privileges.
-	if _, err := s.run(ctx, l.locks); err != nil {
+	if _, err := s.run(ctx, lockStatement(l.locked)); err != nil {
 		return nil, err
 	}
 	l.enums, l.composites, err = s.expandTypes(ctx, v.types)
@@ -92,6 +88,23 @@ func (v *verifier) newLayout(ctx context.Context) (*layout, error) {
 		_, err = v.parse(ctx)
 	}
 	return l, err
+}
+
+// listedTables returns the names of a relation's tables as SQL.
+func listedTables(relation syncfile.Relation) []string {
+	var names []string
+	for _, table := range relation.Tables {
+		names = append(names, tableIdentifier(table.Name))
+	}
+	return names
+}
+
+// lockStatement returns the statement that locks some tables or views against migrations, or "" if there are none.
+func lockStatement(names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	return "LOCK " + strings.Join(names, ", ") + " IN ACCESS SHARE MODE;"
 }
 
 // currentNames returns an SQL expression for the names of the tables, as the search path resolves them, and for the

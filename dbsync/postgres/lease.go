@@ -107,16 +107,16 @@ func (db *DB) renewLease(ctx context.Context, takeover time.Duration, ticks <-ch
 
 // extendLease extends the lease if this follower holds it, or if the SQL condition isFree is true.
 func (db *DB) extendLease(ctx context.Context, takeover time.Duration, isFree string) (isHeld bool, err error) {
-	rows, err := db.control.commit(ctx, fmt.Sprintf(`
-		UPDATE %[1]s.lease SET holder = %[2]s, renewed = clock_timestamp(), expires = clock_timestamp() + '%[3]d ms' WHERE holder = %[2]s OR %[4]s;
-		SELECT holder FROM %[1]s.lease`, db.schema, literal(db.id), takeover.Milliseconds(), isFree))
+	changes := fmt.Sprintf("holder = %s, renewed = clock_timestamp(), expires = clock_timestamp() + '%d ms'", literal(db.id), takeover.Milliseconds())
+	rows, err := db.control.commit(ctx, fmt.Sprintf("WITH extended AS (%s) SELECT EXISTS (SELECT FROM extended) FROM %s",
+		db.update("lease", changes, "holder = "+literal(db.id)+" OR "+isFree), db.row("lease")))
 	if err != nil {
 		return false, fmt.Errorf("extend the lease of the follower: %w", err)
 	}
 	if len(rows) == 0 {
 		return false, db.notInstalled()
 	}
-	return rows[0][0] == db.id, nil
+	return rows[0][0] == sqlTrue, nil
 }
 
 // releaseLease lets another follower take over at once, even if ctx has ended.
@@ -124,10 +124,10 @@ func (db *DB) releaseLease(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	// After an error, the lease expires by itself.
-	_, _ = db.control.query(ctx, fmt.Sprintf("UPDATE %s.lease SET holder = NULL WHERE holder = %s", db.schema, literal(db.id)))
+	_, _ = db.control.query(ctx, db.update("lease", "holder = NULL", "holder = "+literal(db.id)))
 }
 
 // holdsLease returns the SQL condition that this follower holds the lease.
 func (db *DB) holdsLease() string {
-	return fmt.Sprintf("EXISTS (SELECT FROM %s.lease WHERE holder = %s)", db.schema, literal(db.id))
+	return fmt.Sprintf("EXISTS (SELECT FROM %s WHERE holder = %s)", db.row("lease"), literal(db.id))
 }

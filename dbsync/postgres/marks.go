@@ -1,9 +1,11 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
 	"github.com/pemba-authz/pemba/tuple"
@@ -58,9 +60,24 @@ func targetsBySource(file *syncfile.File) map[string][]target {
 	return targets
 }
 
-// isPending returns the condition for the marks that no round has deleted. The last round has deleted all marks
-// below its xmin. Starting there skips their dead rows, which a long backup can keep from being vacuumed.
-func (db *DB) isPending() string { return "xid >= (SELECT oldest_mark FROM " + db.schema + ".state)" }
+// A visibility is the text of a pg_snapshot, such as "10:20:12,15", which has seen the transactions below 20 except for
+// 12 and 15. The empty one has seen none.
+type visibility string
+
+// unseen returns the conditions for the marks that v has not seen. Each can use the index, and needs no search path.
+func (v visibility) unseen() []string {
+	_, rest, _ := strings.Cut(string(v), ":")
+	next, running, _ := strings.Cut(rest, ":")
+	conditions := []string{"xid OPERATOR(pg_catalog.>=) " + literal(cmp.Or(next, "0")) + "::pg_catalog.xid8"}
+	if running != "" {
+		conditions = append(conditions, "xid OPERATOR(pg_catalog.=) ANY ("+literal("{"+running+"}")+"::pg_catalog.xid8[])")
+	}
+	return conditions
+}
+
+// isPending returns the condition for the marks that no round has deleted. It skips the dead rows of the others, which
+// a long backup or a long transaction can keep from being vacuumed.
+func (db *DB) isPending() string { return "(" + strings.Join(db.finished.unseen(), " OR ") + ")" }
 
 // marks returns the marks that the snapshot sees. It ignores those for other versions of the file, since
 // a follower starts each version with a whole comparison.

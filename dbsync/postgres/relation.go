@@ -34,12 +34,22 @@ type relation struct {
 	err error
 	// verifyAt is the earliest time for the next verification.
 	verifyAt time.Time
+
+	// suspects names the objects that the last verification has met. Only readSymptoms uses it.
+	suspects layout
+	// symptoms is what readSymptoms returned before the last verification, which was at verifiedAt. It is empty unless
+	// the relation had already failed then, and still does.
+	symptoms   string
+	verifiedAt time.Time
 }
 
-// A relation that has failed is verified again after one of these times. The server logs each attempt.
 const (
+	// A relation that has failed is looked at again after one of these times.
 	transientRetry = time.Second
 	lastingRetry   = 3 * time.Second
+	// The server logs the parse tree or the error of each verification. So while the symptoms of a failure stay the
+	// same, a relation is verified only after unchangedRetry.
+	unchangedRetry = 5 * time.Minute
 )
 
 // place returns the beginning of all messages about r.
@@ -49,8 +59,14 @@ func (db *DB) place(r *relation) string {
 
 // fail excludes r from snapshots until it has been verified again.
 func (db *DB) fail(r *relation, err error) {
-	r.layout, r.err, r.verifyAt = nil, fmt.Errorf("%s: %w", db.place(r), err), time.Now().Add(lastingRetry)
-	if isTransient(err) {
+	r.layout, r.err = nil, fmt.Errorf("%s: %w", db.place(r), err)
+	r.postpone()
+}
+
+// postpone sets the time at which a relation that has failed is looked at again.
+func (r *relation) postpone() {
+	r.verifyAt = time.Now().Add(lastingRetry)
+	if isTransient(r.err) {
 		r.verifyAt = time.Now().Add(transientRetry)
 	}
 }
@@ -62,11 +78,16 @@ func (db *DB) verifyRelations(ctx context.Context, isPatient bool) error {
 		if r.layout != nil || time.Now().Before(r.verifyAt) {
 			continue
 		}
+		if r.err != nil && db.stillFails(ctx, r) {
+			r.postpone()
+			continue
+		}
 		waits := isPatient && r.err == nil
+		r.verifiedAt = time.Now()
 		l, err := db.verify(ctx, r, waits)
 		switch {
 		case err == nil:
-			r.layout, r.err = l, nil
+			r.layout, r.err, r.symptoms = l, nil, ""
 		case !db.IsConnected(ctx) || waits && isTransient(err):
 			return err
 		default:
@@ -74,6 +95,37 @@ func (db *DB) verifyRelations(ctx context.Context, isPatient bool) error {
 		}
 	}
 	return nil
+}
+
+// stillFails reports whether another verification of r would probably fail as the last one did. It updates r.symptoms.
+func (db *DB) stillFails(ctx context.Context, r *relation) bool {
+	before := r.symptoms
+	var isUnreadable bool
+	r.symptoms, isUnreadable = db.readSymptoms(ctx, r)
+	return r.symptoms != "" && r.symptoms == before && (isUnreadable || isSetupError(r.err)) && time.Since(r.verifiedAt) < unchangedRetry
+}
+
+// readSymptoms describes what can make r fail, without causing an entry in the server's log. isUnreadable says that
+// its query cannot be started. After an error, symptoms is empty, and the verification that follows reports the cause.
+func (db *DB) readSymptoms(ctx context.Context, r *relation) (symptoms string, isUnreadable bool) {
+	s, err := db.begin(ctx, skipLocks+"SET LOCAL row_security = on")
+	if err != nil {
+		return "", false
+	}
+	defer s.Close()
+	probe := fmt.Sprintf(`DECLARE probe refcursor; BEGIN %s OPEN probe FOR EXECUTE %s;
+		EXCEPTION WHEN OTHERS THEN PERFORM set_config('pemba.error', SQLERRM, true); END`,
+		lockStatement(listedTables(r.Relation)), literal("SELECT *"+fromClause(r.Relation)+" LIMIT 0"))
+	rows, err := s.run(ctx, "DO "+literal(probe)+"; SELECT current_setting('pemba.error', true), "+r.suspects.currentNames())
+	if err != nil {
+		return "", false
+	}
+	catalog, err := s.readCatalog(ctx, &r.suspects)
+	if err != nil {
+		return "", false
+	}
+	fingerprint, _ := catalog.describe(&r.suspects)
+	return rows[0][0] + rows[0][1] + fingerprint, rows[0][0] != ""
 }
 
 // verified returns the relations that have a layout.

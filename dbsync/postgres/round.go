@@ -3,6 +3,7 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/pemba-authz/pemba/client"
@@ -17,8 +18,8 @@ type Round struct {
 	// kept. A relation is marked as a whole if it may have changed without marks since the previous round.
 	Marks map[tuple.Shape]Keys
 
-	// visible is the text of the pg_snapshot, which says which transactions the round has seen.
-	visible string
+	// visible says which transactions the round has seen.
+	visible visibility
 }
 
 // An Outcome is the result of a round. If it has neither a token nor an obstacle, the callers of the function
@@ -42,15 +43,14 @@ type Outcome struct {
 // an earlier registration has copied. The next round must compare everything. The error is ErrFenced if this
 // follower does not hold the lease, or if the sync has another destination.
 func (db *DB) Register(ctx context.Context, destination string, fence client.SyncFence) error {
+	changes := fmt.Sprintf("registration = %s, sequence = %d, snapshot = NULL, token = NULL, obstacle = NULL", literal(fence.Registration), fence.Sequence)
 	// Marks that were loaded from a dump have the transaction IDs of another server. They get a new one,
 	// because no round could delete them otherwise.
-	err := db.commitFenced(ctx, "store the registration", fmt.Sprintf(`
-		UPDATE %[1]s.state SET registration = %[2]s, sequence = %[3]d, oldest_mark = '0', snapshot = NULL, token = NULL, obstacle = NULL
-		WHERE destination = %[4]s AND %[5]s RETURNING 1;
-		UPDATE %[1]s.marks SET xid = pg_current_xact_id() WHERE NOT pg_visible_in_snapshot(xid, (SELECT pg_current_snapshot()))`,
-		db.schema, literal(fence.Registration), fence.Sequence, literal(destination), db.holdsLease()))
+	err := db.commitFenced(ctx, "store the registration", fmt.Sprintf(
+		"%s; UPDATE %s.marks SET xid = pg_current_xact_id() WHERE NOT pg_visible_in_snapshot(xid, (SELECT pg_current_snapshot()))",
+		db.update("state", changes, "destination = "+literal(destination)+" AND "+db.holdsLease()), db.schema))
 	if err == nil {
-		db.fence = fence
+		db.fence, db.finished = fence, ""
 	}
 	return err
 }
@@ -69,13 +69,25 @@ func (db *DB) isSameRun() string {
 // HasWork reports whether there are new marks, and whether a caller waits for a token. It is cheap enough to
 // be called every few milliseconds. The errors include ErrFenced.
 func (db *DB) HasWork(ctx context.Context) (hasMarks, hasCaller bool, err error) {
-	rows, err := db.work.query(ctx, fmt.Sprintf(`
-		SELECT EXISTS (SELECT FROM %[1]s.marks WHERE %[2]s AND NOT is_kept), NOT pg_try_advisory_xact_lock(%[3]s) FROM %[1]s.state WHERE %[4]s`,
-		db.schema, db.isPending(), waiterLock(db.name), db.hasFence()))
+	// This is most of what an idle follower sends, so it is one statement without settings. Its names are qualified
+	// instead, and its order makes the planner use the index.
+	var found []string
+	for _, isUnseen := range db.finished.unseen() {
+		found = append(found, fmt.Sprintf("(SELECT true FROM %s.marks WHERE %s AND NOT is_kept ORDER BY xid LIMIT 1)", db.schema, isUnseen))
+	}
+	poll := fmt.Sprintf("SELECT %s, NOT pg_catalog.pg_try_advisory_xact_lock(%s), registration, sequence FROM %s",
+		strings.Join(found, " OR "), waiterLock(db.name), db.row("state"))
+	if !db.isReadCommitted {
+		poll = readCommitted + poll
+	}
+	if err := db.work.open(ctx); err != nil {
+		return false, false, err
+	}
+	rows, err := run(ctx, db.work.pg, poll)
 	if err != nil {
 		return false, false, fmt.Errorf("look for marks: %w", err)
 	}
-	if len(rows) == 0 {
+	if len(rows) == 0 || rows[0][2] != db.fence.Registration || rows[0][3] != strconv.FormatUint(db.fence.Sequence, 10) {
 		return false, false, ErrFenced
 	}
 	return rows[0][0] == sqlTrue, rows[0][1] == sqlTrue, nil
@@ -103,8 +115,9 @@ func (r *Round) readMarks(ctx context.Context) error {
 	db := r.db
 	// The lock keeps TRUNCATE from removing marks after the version has been read. The statistics of a queue are
 	// always out of date, so the planner has to be told to use the index.
-	rows, err := r.run(ctx, fmt.Sprintf(`LOCK %[1]s.marks IN ACCESS SHARE MODE;
-		SELECT pg_current_snapshot(), %[2]s FROM %[1]s.state WHERE %[3]s; SET LOCAL enable_seqscan = off`, db.schema, db.currentVersion(), db.hasFence()))
+	rows, err := r.run(ctx, fmt.Sprintf(`LOCK %[1]s.marks IN ACCESS SHARE MODE; SET LOCAL enable_seqscan = off;
+		SELECT pg_current_snapshot(), %[2]s FROM %[3]s WHERE %[4]s`,
+		db.schema, db.currentVersion(), db.row("state"), db.hasFence()))
 	switch {
 	case err != nil:
 		return err
@@ -113,7 +126,7 @@ func (r *Round) readMarks(ctx context.Context) error {
 	case rows[0][1] != db.version:
 		return ErrChanged
 	}
-	r.visible = rows[0][0]
+	r.visible = visibility(rows[0][0])
 	r.Marks, err = r.marks(ctx)
 	if err != nil {
 		return err
@@ -133,8 +146,7 @@ func (r *Round) readMarks(ctx context.Context) error {
 func (r *Round) Confirm(ctx context.Context) error {
 	r.Close()
 	db := r.db
-	return db.commitFenced(ctx, "confirm the round", fmt.Sprintf(
-		"UPDATE %s.lease SET holder = holder WHERE holder = %s AND %s RETURNING 1", db.schema, literal(db.id), db.isSameRun()))
+	return db.commitFenced(ctx, "confirm the round", db.update("lease", "holder = holder", "holder = "+literal(db.id)+" AND "+db.isSameRun()))
 }
 
 // Finish closes the snapshot. Then it atomically checks the stored fence, deletes the marks that the round
@@ -142,32 +154,29 @@ func (r *Round) Confirm(ctx context.Context) error {
 func (r *Round) Finish(ctx context.Context, outcome Outcome) error {
 	r.Close()
 	db := r.db
-	visible := literal(r.visible)
-	changes := fmt.Sprintf("sequence = %d, oldest_mark = pg_snapshot_xmin(%s), compared = %s",
-		outcome.Fence.Sequence, visible, literal(strings.Join(outcome.Compared, " ")))
+	visible := literal(string(r.visible))
+	changes := fmt.Sprintf("sequence = %d, compared = %s", outcome.Fence.Sequence, literal(strings.Join(outcome.Compared, " ")))
 	if outcome.Token != "" || outcome.Obstacle != "" {
 		changes += fmt.Sprintf(", rounds = rounds + 1, snapshot = %s, token = nullif(%s, ''), obstacle = %s",
 			visible, literal(outcome.Token), literal(outcome.Obstacle))
 	}
 	sources, keys := encodeMarks(outcome.Keep)
+	isCurrent := fmt.Sprintf("%s AND registration = %s AND %s", db.hasFence(), literal(outcome.Fence.Registration), db.isSameRun())
 	rows, err := db.work.query(ctx, fmt.Sprintf(`
-		WITH fenced AS (
-			UPDATE %[1]s.state SET %[2]s WHERE %[3]s AND registration = %[4]s AND %[5]s RETURNING 1
-		), deleted AS (
-			DELETE FROM %[1]s.marks WHERE %[6]s AND pg_visible_in_snapshot(xid, %[7]s) AND EXISTS (SELECT FROM fenced)
+		WITH fenced AS (%[2]s), deleted AS (
+			DELETE FROM %[1]s.marks WHERE %[3]s AND pg_visible_in_snapshot(xid, %[4]s) AND EXISTS (SELECT FROM fenced)
 		), kept AS (
-			INSERT INTO %[1]s.marks (source, key, is_kept) SELECT source, key, true FROM fenced, unnest(%[8]s, %[9]s) AS k(source, key)
+			INSERT INTO %[1]s.marks (source, key, is_kept) SELECT source, key, true FROM fenced, unnest(%[5]s, %[6]s) AS k(source, key)
 		)
 		SELECT 1 FROM fenced`,
-		db.schema, changes, db.hasFence(), literal(outcome.Fence.Registration), db.isSameRun(),
-		db.isPending(), visible, array(sources, "text"), array(keys, "text")))
+		db.schema, db.update("state", changes, isCurrent), db.isPending(), visible, array(sources, "text"), array(keys, "text")))
 	if err != nil {
 		return fmt.Errorf("delete the marks: %w", err)
 	}
 	if len(rows) == 0 {
 		return ErrFenced
 	}
-	db.fence = outcome.Fence
+	db.fence, db.finished = outcome.Fence, r.visible
 	db.watchdog.stalls.Store(0)
 	return nil
 }

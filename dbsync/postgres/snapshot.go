@@ -97,11 +97,11 @@ func (db *DB) trySnapshot(ctx context.Context, isPatient bool) (*Snapshot, error
 // it cannot take fails, except that a patient call returns errBusy.
 func (db *DB) beginLocked(ctx context.Context, isPatient bool) (*Snapshot, error) {
 	if isPatient {
-		locks := waitForLocks
+		var names []string
 		for _, r := range db.verified() {
-			locks += r.layout.locks
+			names = append(names, r.layout.locked...)
 		}
-		s, err := db.begin(ctx, locks)
+		s, err := db.begin(ctx, waitForLocks+lockStatement(names))
 		if !isSetupError(err) {
 			return s, err
 		}
@@ -111,7 +111,7 @@ func (db *DB) beginLocked(ctx context.Context, isPatient bool) (*Snapshot, error
 		return nil, err
 	}
 	for _, r := range db.verified() {
-		_, lockErr := s.run(ctx, "SAVEPOINT locks;"+r.layout.locks+"RELEASE locks")
+		_, lockErr := s.run(ctx, "SAVEPOINT locks;"+lockStatement(r.layout.locked)+"RELEASE locks")
 		if lockErr == nil {
 			continue
 		}

@@ -1,7 +1,7 @@
   -- This function waits until pemba has every change that was committed before the call, and returns a
   -- consistency token for "at least". Errors: PB001 timeout, PB002 changes are held back, PB003 wrong use.
   CREATE OR REPLACE FUNCTION {{schema}}.token(timeout interval) RETURNS text
-  LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $token$
+  LANGUAGE plpgsql VOLATILE SECURITY DEFINER SET search_path = pg_catalog, pg_temp SET enable_seqscan = off AS $token$
   DECLARE
     started CONSTANT timestamptz := clock_timestamp();
     waited interval;
@@ -17,7 +17,7 @@
     ELSIF pg_current_xact_id_if_assigned() IS NOT NULL THEN
       RAISE 'token() cannot wait for the writes of its own transaction; call it after the commit' USING ERRCODE = 'PB003';
     END IF;
-    SELECT rounds, pg_current_snapshot() AS snapshot INTO call FROM {{schema}}.state;
+    SELECT rounds, pg_current_snapshot() AS snapshot INTO call FROM {{schema}}.state ORDER BY version DESC LIMIT 1;
 
     BEGIN
       LOOP
@@ -29,7 +29,7 @@
         END IF;
         PERFORM pg_sleep_for(least(greatest(waited / 10, '2ms'), '50ms', timeout - waited));
         -- The round must have ended after the call, and have seen every transaction that the call saw.
-        SELECT * INTO round FROM {{schema}}.state s
+        SELECT * INTO round FROM (SELECT * FROM {{schema}}.state ORDER BY version DESC LIMIT 1) s
         WHERE s.rounds <> call.rounds AND pg_snapshot_xmax(s.snapshot) >= pg_snapshot_xmax(call.snapshot)
           AND NOT EXISTS (SELECT FROM pg_snapshot_xip(s.snapshot) AS running WHERE pg_visible_in_snapshot(running, call.snapshot));
         IF FOUND THEN

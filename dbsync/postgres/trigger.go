@@ -92,24 +92,41 @@ func shortHash(text string) string {
 // name is the name of the function and of the trigger.
 func (t trigger) name() string { return triggerPrefix(t.sync) + shortHash(t.source()) }
 
+// unchangedPlaceholder is the word that install.sql replaces with the condition of a body. Only the database knows
+// which columns a query reads.
+const unchangedPlaceholder = "UNCHANGED"
+
 // body returns the code of the function. A NULL key marks whole relations. That is also the result if a
 // migration has renamed the column or changed its type, so the application's writes do not fail. Unlike a
 // cast, concat cannot call code that the table's owner has defined. PL/pgSQL prepares each expression again
 // in every transaction, so the code evaluates as few of them as possible.
-func (t trigger) body() string {
+//
+// unchanged is the condition under which an update needs no mark. If a migration has broken it, the update is marked.
+func (t trigger) body(unchanged string) string {
+	skip := fmt.Sprintf(`IF TG_OP = 'UPDATE' THEN
+      BEGIN
+        IF %s THEN
+          RETURN NULL;
+        END IF;
+      EXCEPTION WHEN undefined_column OR datatype_mismatch THEN
+        NULL;
+      END;
+    END IF;`, unchanged)
 	insert := fmt.Sprintf("INSERT INTO %s.marks (source, key) VALUES (%s,", identifier(schemaOf(t.sync)), literal(t.source()))
 	if t.column == "" {
 		return fmt.Sprintf(`
   BEGIN
+    %s
     %s NULL);
     RETURN NULL;
-  END `, insert)
+  END `, skip, insert)
 	}
 	return fmt.Sprintf(`
   DECLARE
     key text;
     old_key text;
   BEGIN
+    %[3]s
     BEGIN
       IF TG_OP = 'INSERT' THEN
         key := concat(NEW.%[2]s);
@@ -127,7 +144,7 @@ func (t trigger) body() string {
       %[1]s old_key);
     END IF;
     RETURN NULL;
-  END `, insert, identifier(t.column))
+  END `, insert, identifier(t.column), skip)
 }
 
 // rowTriggerType is the value of pg_trigger.tgtype for AFTER INSERT OR UPDATE OR DELETE FOR EACH ROW.
@@ -136,19 +153,27 @@ const rowTriggerType = 29
 // applyAgain is the remedy for everything that InstallSQL repairs.
 const applyAgain = `apply the output of "pemba sync sql"`
 
-// verifyTriggers returns a *SetupError unless every listed table and all its partitions and children have their triggers.
+// verifyTriggers returns a *SetupError unless every listed table and all its partitions and children have their triggers,
+// and these compare all columns that the query reads.
 func (v *verifier) verifyTriggers(ctx context.Context) error {
 	for _, t := range triggersOf(v.snapshot.db.name, v.relation) {
+		compared, err := v.comparedColumns(ctx, t)
+		if err != nil {
+			return err
+		}
 		rows, err := v.snapshot.run(ctx, fmt.Sprintf(`%s SELECT oid::regclass FROM family WHERE NOT EXISTS (
 			SELECT FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid JOIN pg_namespace n ON n.oid = pronamespace
 			WHERE tgrelid = family.oid AND tgenabled = 'A' AND tgqual IS NULL AND tgattr = '' AND tgtype = %d AND prosecdef
 			AND nspname = %s AND proname = %s AND tgname = proname AND btrim(replace(prosrc, E'\r', '')) = btrim(%s))`,
-			withFamily(regclass(t.table)), rowTriggerType, literal(schemaOf(t.sync)), literal(t.name()), literal(t.body())))
+			withFamily(regclass(t.table)), rowTriggerType, literal(schemaOf(t.sync)), literal(t.name()), literal(t.body(compared.condition()))))
 		if err != nil {
 			return err
 		}
 		if len(rows) > 0 {
 			return setupErrorf("on the table %s, the trigger for %s is missing, changed or not ENABLE ALWAYS; %s", rows[0][0], t.source(), applyAgain)
+		}
+		if err := v.requireCompared(ctx, t, compared); err != nil {
+			return err
 		}
 	}
 	return nil

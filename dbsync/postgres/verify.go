@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -25,7 +26,9 @@ func (db *DB) verify(ctx context.Context, r *relation, waitsForLocks bool) (*lay
 	}
 	defer s.Close()
 	v := verifier{snapshot: s, relation: r.Relation, place: db.place(r)}
-	if err := v.verify(ctx); err != nil {
+	err = v.verify(ctx)
+	r.suspects = layout{tables: slices.Sorted(maps.Keys(v.columns)), functions: v.functions, operators: v.operators, hasPolicies: true}
+	if err != nil {
 		return nil, err
 	}
 	return v.newLayout(ctx)
@@ -42,6 +45,8 @@ type verifier struct {
 	hasPolicies bool
 	// relations holds the tables and views that the query reads or lists.
 	relations []catalogEntry
+	// columns is the result of readColumns.
+	columns map[string][]int
 	// types, functions and operators hold the OIDs of those in the query's expressions.
 	types, functions, operators []string
 	report                      Report
@@ -116,7 +121,7 @@ func (v *verifier) verify(ctx context.Context) error {
 	return v.doubt(ctx, &v.report.TriggerErr, func() error { return v.verifyTriggers(ctx) })
 }
 
-// parse sets v.query, and returns the text of its parse tree with all views expanded and without policies. Unlike a plan, the
+// parse sets v.query and v.columns, and returns the text of its parse tree with all views expanded and without policies. Unlike a plan, the
 // tree still has the tables that the planner removes or prunes, and the functions that it inlines or evaluates.
 func (v *verifier) parse(ctx context.Context) (tree string, err error) {
 	s := v.snapshot
@@ -135,12 +140,13 @@ func (v *verifier) parse(ctx context.Context) (tree string, err error) {
 	if !strings.Contains(tree, "{QUERY") {
 		return "", setupErrorf("the server did not send the parse tree of the query; connect to PostgreSQL itself, or through a pooler that forwards notices")
 	}
-	tree, v.hasPolicies, err = removeOpenPolicies(tree)
+	rest, hasPolicies, err := removeOpenPolicies(tree)
+	v.columns, v.hasPolicies = readColumns(cmp.Or(rest, tree)), hasPolicies
 	if err != nil {
 		return "", err
 	}
 	v.query, err = newQuery(v.relation, fields)
-	return tree, err
+	return rest, err
 }
 
 // These expressions match parts of a parse tree.

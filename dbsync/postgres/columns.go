@@ -1,0 +1,111 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// A columnFilter says which updates a trigger marks.
+type columnFilter struct {
+	// isAll says that the trigger marks every update. Otherwise it marks those that change one of the columns.
+	isAll   bool
+	columns []string
+}
+
+// condition returns the expression that install.sql generates for f. It compares bytes, so it works for every type,
+// and calls no code that the table's owner has defined.
+func (f columnFilter) condition() string {
+	if f.isAll {
+		return "false"
+	}
+	var after, before []string
+	for _, column := range f.columns {
+		after = append(after, "NEW."+identifier(column))
+		before = append(before, "OLD."+identifier(column))
+	}
+	return fmt.Sprintf("record_image_eq(ROW(%s), ROW(%s))", strings.Join(after, ", "), strings.Join(before, ", "))
+}
+
+// These expressions find the columns in the code of a trigger's function.
+var (
+	comparedRow    = regexp.MustCompile(`record_image_eq\(ROW\(((?:NEW\."(?:[^"]|"")+"(?:, )?)*)\)`)
+	comparedColumn = regexp.MustCompile(`NEW\.("(?:[^"]|"")+")`)
+)
+
+// comparedColumns returns the filter that the installed function of t seems to have. The caller must verify its code.
+func (v *verifier) comparedColumns(ctx context.Context, t trigger) (columnFilter, error) {
+	rows, err := v.snapshot.run(ctx, fmt.Sprintf("SELECT prosrc FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname = %s AND proname = %s",
+		literal(schemaOf(t.sync)), literal(t.name())))
+	if err != nil || len(rows) == 0 {
+		return columnFilter{}, err
+	}
+	row := comparedRow.FindStringSubmatch(rows[0][0])
+	if row == nil {
+		return columnFilter{isAll: true}, nil
+	}
+	var filter columnFilter
+	for _, name := range captures(comparedColumn, row[1]) {
+		filter.columns = append(filter.columns, unquote(name))
+	}
+	return filter, nil
+}
+
+// selectedColumnsField matches the OID of a table in a parse tree, and the columns for which the query needs privileges.
+var selectedColumnsField = regexp.MustCompile(`:relid\s+(\d+)[^{}]*?:selectedCols\s+\(b([\s\d]*)\)`)
+
+// wholeRow is the number of the column that stands for all of them. System columns have lower numbers.
+const wholeRow = 0
+
+// readColumns returns the numbers of the columns that a parse tree reads, by the OIDs of their tables.
+func readColumns(tree string) map[string][]int {
+	// The tree adds this to each number, so that those of system columns are positive.
+	const offset = 7
+	columns := map[string][]int{}
+	for _, match := range selectedColumnsField.FindAllStringSubmatch(tree, -1) {
+		numbers := columns[match[1]]
+		for field := range strings.FieldsSeq(match[2]) {
+			number, _ := strconv.Atoi(field) // The expression matches only digits.
+			numbers = append(numbers, number-offset)
+		}
+		columns[match[1]] = numbers
+	}
+	for _, table := range captures(relationField, tree) {
+		if _, isKnown := columns[table]; !isKnown {
+			columns[table] = []int{wholeRow}
+		}
+	}
+	return columns
+}
+
+// requireCompared returns a *SetupError if the query reads a column of t's table whose updates t does not mark.
+func (v *verifier) requireCompared(ctx context.Context, t trigger, filter columnFilter) error {
+	if filter.isAll {
+		return nil
+	}
+	var tables, numbers []string
+	for table, columns := range v.columns {
+		for _, number := range columns {
+			tables, numbers = append(tables, table), append(numbers, strconv.Itoa(number))
+		}
+	}
+	// A trigger sees no value for a virtual generated column.
+	rows, err := v.snapshot.run(ctx, fmt.Sprintf(`%s SELECT attname FROM unnest(%s, %s) AS used(oid, number) JOIN family USING (oid)
+		LEFT JOIN pg_attribute ON attrelid = family.oid AND attnum = number AND attnum > 0 AND attgenerated <> 'v' ORDER BY 1`,
+		withFamily(regclass(t.table)), array(tables, "oid"), array(numbers, "integer")))
+	if err != nil {
+		return err
+	}
+	for _, row := range rows {
+		switch name := row[0]; {
+		case name == "":
+			return setupErrorf("the query reads whole rows or hidden columns of %s, but the trigger compares only some columns; %s", t.table, applyAgain)
+		case !slices.Contains(filter.columns, name):
+			return setupErrorf("the query reads the column %s of %s, which the trigger does not compare; %s", name, t.table, applyAgain)
+		}
+	}
+	return nil
+}
