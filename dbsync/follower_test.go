@@ -210,6 +210,35 @@ func TestFollower_NeedsMaxDeleteInTheFirstComparison(t *testing.T) {
 	wantStored(t, s.c, "doc:a#viewer@user:new", "doc:a#banned@user:eve")
 }
 
+func TestFollower_AppliesACommittedDeleteOfManyBans(t *testing.T) {
+	s := newShop(t)
+	s.exec(`INSERT INTO bans SELECT 'a', i FROM generate_series(1, 400) i`)
+	_, stop := s.follow(FollowerConfig{})
+	s.exec(`DELETE FROM bans WHERE who::int > 250`)
+	harness.Must(s.token())
+	wantStored(t, s.c, numbered("doc:a#banned@user:%d", 250)...)
+
+	stop()
+	s.exec(`DELETE FROM bans WHERE who::int > 1`)
+	s.follow(FollowerConfig{})
+	wantStored(t, s.c, "doc:a#banned@user:1")
+}
+
+// The mark of the subject covers all bans, but does not explain why they are gone.
+func TestFollower_GuardsMarkedKeysOfATableThatWasTruncatedInItsAbsence(t *testing.T) {
+	s := newShop(t)
+	s.exec(`INSERT INTO bans SELECT i, 'eve' FROM generate_series(1, 200) i`)
+	_, stop := s.follow(FollowerConfig{})
+	stop()
+	s.exec(`TRUNCATE bans; INSERT INTO bans VALUES ('1', 'eve')`)
+	for range 2 {
+		_, stop = s.follow(FollowerConfig{})
+		s.wantNoToken(FaultMaxDelete)
+		wantStored(t, s.c, numbered("doc:%d#banned@user:eve", 200)...)
+		stop()
+	}
+}
+
 func TestFollower_GuardsMarkedDeletionsThatMayGiveAccess(t *testing.T) {
 	for _, change := range []string{`DELETE FROM bans`, `TRUNCATE bans; INSERT INTO bans VALUES ('1', 'eve')`} {
 		t.Run(change, func(t *testing.T) {

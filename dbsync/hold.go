@@ -1,10 +1,12 @@
 package dbsync
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -66,14 +68,32 @@ const (
 	freePercent   = 5
 )
 
+// A trust says how much a comparison knows about why the tuples of a shape have lost their rows.
+type trust uint8
+
+const (
+	// trustNothing is for a shape whose first comparison is not over. Its tuples may exist nowhere else.
+	trustNothing trust = iota
+	// trustRevocations is for a shape that may have changed without marks, as it does with TRUNCATE.
+	trustRevocations
+	// trustMarks says that a deletion with a mark comes from a committed DELETE or UPDATE.
+	trustMarks
+)
+
+// mayGiveAccess reports whether d is a deletion that can give somebody access.
+func (d *Difference) mayGiveAccess() bool {
+	return d.Kind == Surplus && !d.isRevocation && !d.hasExpired
+}
+
 // guardDeletions makes the deletions of a shape wait if there are too many, which suggests a mistake. Up to maxDelete
-// are always allowed. Deletions that cannot give access count and wait only if they have no mark, and their shape is
-// not in compared. The result has an error for each shape whose deletions wait.
-func (c *Comparison) guardDeletions(maxDelete int, compared map[tuple.Shape]bool) map[tuple.Shape]error {
+// are always allowed. Only the deletions that the shape's trust does not cover count and wait, and a revocation with a
+// mark never does. The result has an error for each shape whose deletions wait.
+func (c *Comparison) guardDeletions(maxDelete int, trusts map[tuple.Shape]trust) map[tuple.Shape]error {
 	isGuarded := func(d *Difference) bool {
-		mayGiveAccess := !d.isRevocation && !d.hasExpired
-		mayExistNowhereElse := !d.isMarked && !compared[d.Tuple.Shape()]
-		return d.Kind == Surplus && (mayGiveAccess || mayExistNowhereElse)
+		if d.mayGiveAccess() {
+			return !d.isMarked || trusts[d.Tuple.Shape()] < trustMarks
+		}
+		return d.Kind == Surplus && !d.isMarked && trusts[d.Tuple.Shape()] == trustNothing
 	}
 	deletions := map[tuple.Shape]int{}
 	for i := range c.Differences {
@@ -93,6 +113,58 @@ func (c *Comparison) guardDeletions(maxDelete int, compared map[tuple.Shape]bool
 		d.needsConsent = isGuarded(d) && waiting[d.Tuple.Shape()] != nil
 	}
 	return waiting
+}
+
+// trusts returns the trust of each shape. The marks do not excuse a deletion of all bans, if there are too many.
+func (r *round) trusts(ctx context.Context, comparison *Comparison) (map[tuple.Shape]trust, error) {
+	lifted := map[tuple.Shape]int{}
+	for i := range comparison.Differences {
+		if d := &comparison.Differences[i]; d.mayGiveAccess() {
+			lifted[d.Tuple.Shape()]++
+		}
+	}
+	trusts := map[tuple.Shape]trust{}
+	for shape, isCompared := range r.compared {
+		if !isCompared {
+			continue
+		}
+		isTrusted := r.hasAllMarks[shape]
+		if n := lifted[shape]; isTrusted && n > max(freeDeletions, r.follower.config.MaxDelete) {
+			var err error
+			isTrusted, err = r.hasMoreTuples(ctx, shape, n)
+			if err != nil {
+				return nil, fmt.Errorf("read %s: %w", shape, err)
+			}
+		}
+		trusts[shape] = trustRevocations
+		if isTrusted {
+			trusts[shape] = trustMarks
+		}
+	}
+	return trusts, nil
+}
+
+// hasMoreTuples reports whether pemba has more than n tuples of a shape that have not expired.
+func (r *round) hasMoreTuples(ctx context.Context, shape tuple.Shape, n int) (hasMore bool, err error) {
+	request := client.ReadRequest{Filter: shape.Filter(), Consistency: client.Latest()}
+	err = outlastRateLimit(ctx, func() error {
+		found := 0
+		for t, err := range r.follower.client.ReadTuples(ctx, request) {
+			if err != nil {
+				return err
+			}
+			r.db.NoteProgress()
+			if t.Shape() == shape {
+				found++
+			}
+			if found > n {
+				hasMore = true
+				break
+			}
+		}
+		return nil
+	})
+	return hasMore, err
 }
 
 // holdOf returns holdGrants if one of the rows holds back grants.

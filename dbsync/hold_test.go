@@ -80,20 +80,23 @@ func TestRevokes_CountsNarrowerGrantsAndWiderBans(t *testing.T) {
 func TestGuardDeletions_CountsTheTuplesOfEachShape(t *testing.T) {
 	viewer, banned := parseShape(t, "doc#viewer@user"), parseShape(t, "doc#banned@user")
 	for _, test := range []struct {
-		unmarked, marked, stored, maxDelete                int
-		areRevocations, haveExpired, isCompared, isRefused bool
+		unmarked, marked, stored, maxDelete    int
+		areRevocations, haveExpired, isRefused bool
+		trust                                  trust
 	}{
 		{unmarked: 100, stored: 100},
 		{unmarked: 101, stored: 101, isRefused: true},
-		{unmarked: 101, stored: 101, isCompared: true, isRefused: true},
+		{unmarked: 101, stored: 101, trust: trustRevocations, isRefused: true},
 		{unmarked: 101, stored: 101, areRevocations: true, isRefused: true},
-		{unmarked: 101, stored: 101, areRevocations: true, isCompared: true},
+		{unmarked: 101, stored: 101, areRevocations: true, trust: trustRevocations},
 		{unmarked: 101, stored: 2020},
 		{unmarked: 101, stored: 2019, isRefused: true},
 		{unmarked: 100, marked: 900, stored: 1000, areRevocations: true},
 		{unmarked: 100, marked: 1, stored: 1000, isRefused: true},
-		{marked: 101, stored: 101, isCompared: true, isRefused: true},
+		{marked: 101, stored: 101, trust: trustRevocations, isRefused: true},
 		{marked: 101, stored: 101, haveExpired: true},
+		{marked: 900, unmarked: 100, stored: 2000, trust: trustMarks},
+		{unmarked: 101, stored: 101, trust: trustMarks, isRefused: true},
 		{unmarked: 200, stored: 200, maxDelete: 200},
 		{unmarked: 200, stored: 200, maxDelete: 199, isRefused: true},
 		{unmarked: 100, stored: 100, maxDelete: 1},
@@ -109,7 +112,7 @@ func TestGuardDeletions_CountsTheTuplesOfEachShape(t *testing.T) {
 		add(500, banned, Difference{Kind: Missing})
 		add(test.marked, banned, Difference{Kind: Surplus, isMarked: true, isRevocation: test.areRevocations, hasExpired: test.haveExpired})
 		add(test.unmarked, banned, Difference{Kind: Surplus, isRevocation: test.areRevocations})
-		waiting := c.guardDeletions(test.maxDelete, map[tuple.Shape]bool{banned: test.isCompared})
+		waiting := c.guardDeletions(test.maxDelete, map[tuple.Shape]trust{banned: test.trust})
 		if got, want := len(c.Differences)-len(c.writable(holdNothing)), len(waiting)*(test.unmarked+test.marked); got != want {
 			t.Errorf("%+v: got %d differences that wait, want %d", test, got, want)
 		}

@@ -3,6 +3,7 @@ package dbsync
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -24,8 +25,8 @@ type round struct {
 	// marks and read say for each shape what is marked, and which rows the matchers have.
 	marks, read scope
 	matchers    []*matcher
-	// trusted holds the shapes whose differences should all have marks.
-	trusted map[tuple.Shape]bool
+	// hasAllMarks holds the shapes whose differences should all have marks.
+	hasAllMarks map[tuple.Shape]bool
 	// faults holds the faults that every round finds again. The others are in session.stale.
 	faults []Fault
 }
@@ -33,7 +34,7 @@ type round struct {
 // round takes a snapshot, writes the differences that it may, and deletes the snapshot's marks.
 func (s *session) round(ctx context.Context) error {
 	f := s.follower
-	r := &round{session: s, start: time.Now(), marks: scope{}, read: scope{}, trusted: map[tuple.Shape]bool{}, faults: slices.Clone(s.vanished)}
+	r := &round{session: s, start: time.Now(), marks: scope{}, read: scope{}, hasAllMarks: map[tuple.Shape]bool{}, faults: slices.Clone(s.vanished)}
 	r.isWhole = !r.start.Before(s.compareAt)
 	r.isRetry = len(s.stale) > 0 && !r.start.Before(s.retryAt)
 	clusterStart := s.rules.clusterNow()
@@ -41,11 +42,15 @@ func (s *session) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	trusts, err := r.trusts(ctx, comparison)
+	if err != nil {
+		return err
+	}
 	schemaToken, err := s.confirmSchema(ctx)
 	if err != nil {
 		return err
 	}
-	r.judge(comparison)
+	r.judge(comparison, trusts)
 
 	h := holdNothing
 	if len(s.stale) > 0 || obstacleOf(r.faults) != "" {
@@ -63,6 +68,7 @@ func (s *session) round(ctx context.Context) error {
 
 	outcome := postgres.Outcome{Fence: s.fence, Compared: s.comparedShapes()}
 	outcome.Keep = r.remember(comparison, h, refusal)
+	outcome.Stale = slices.Collect(maps.Keys(s.stale))
 	faults := r.allFaults(refusal)
 	if h == holdNothing {
 		outcome.Token = token
@@ -138,7 +144,7 @@ func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) er
 	for _, m := range matchers {
 		m.keys = keySet(keys)
 		r.marks[m.shape], r.read[m.shape] = keySet(marks), m.keys
-		r.trusted[m.shape] = !isStale && !marks.IsAll && !r.compareAt.IsZero()
+		r.hasAllMarks[m.shape] = !isStale && !marks.IsAll
 	}
 	r.matchers = append(r.matchers, matchers...)
 	return nil
@@ -169,7 +175,7 @@ func (r *round) addStale(shape tuple.Shape, faults ...Fault) {
 }
 
 // judge finds the faults in the result of the comparison: bad rows, too many deletions, and drift.
-func (r *round) judge(comparison *Comparison) {
+func (r *round) judge(comparison *Comparison, trusts map[tuple.Shape]trust) {
 	r.logBadRows(r.read, comparison.BadRows)
 	r.retrySecondTuples(comparison)
 	for _, b := range comparison.BadRows {
@@ -179,7 +185,7 @@ func (r *round) judge(comparison *Comparison) {
 		}
 	}
 	r.faults = append(r.faults, r.follower.badRows.faults()...)
-	waiting := comparison.guardDeletions(r.follower.config.MaxDelete, r.compared)
+	waiting := comparison.guardDeletions(r.follower.config.MaxDelete, trusts)
 	for _, shape := range r.file.Shapes() {
 		switch err := waiting[shape]; {
 		case err != nil && r.read[shape].IsAll:
@@ -194,12 +200,13 @@ func (r *round) judge(comparison *Comparison) {
 	var drift uint64
 	var example Difference
 	for _, d := range comparison.Differences {
-		if !d.isMarked && r.trusted[d.Tuple.Shape()] {
+		if !d.isMarked && r.hasAllMarks[d.Tuple.Shape()] {
 			drift++
 			example = d
 		}
 	}
-	if drift > 0 && r.isWhole {
+	// The first round also repairs what has happened to pemba since the last registration.
+	if drift > 0 && r.isWhole && !r.compareAt.IsZero() {
 		r.follower.log.Error("the periodic comparison has found differences that no trigger has marked", "tuples", drift, "example", example.String())
 		r.follower.board.update(func(status *Status) { status.Drift += drift })
 	}

@@ -40,6 +40,9 @@ type DB struct {
 	fence client.SyncFence
 	// finished is the snapshot of the last round of that registration. The marks that it has seen are deleted.
 	finished visibility
+	// layouts holds the values of Snapshot.layouts in the last round. Before the first one, it holds those that
+	// an earlier registration has stored.
+	layouts []string
 
 	// control belongs to Lead, which renews the lease while work is busy with a long comparison.
 	control  connection

@@ -3,6 +3,9 @@
 package postgres
 
 import (
+	"maps"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -25,3 +28,6 @@ func RetryNow(db *DB) (verifiedAt time.Time) {
 	db.relations[0].verifyAt = time.Time{}
 	return db.relations[0].verifiedAt
 }
+
+// Layouts returns what a round with the snapshot s would store in the column layouts.
+func Layouts(s *Snapshot) string { return strings.Join(slices.Collect(maps.Values(s.layouts)), " ") }

@@ -133,12 +133,16 @@ func startFollower(t *testing.T, d *pgtest.Database, file *syncfile.File) *follo
 	return f
 }
 
-// register stores a new registration. It also takes a first snapshot, so that the next round does not mark everything.
+// register stores a new registration. It also stores the layouts of a first snapshot, so that the next round does not mark everything.
 func (f *follower) register() {
 	f.t.Helper()
 	_, err := f.Load(f.t.Context())
 	harness.NoError(f.t, err)
-	r := report(f.t, f.DB)
+	s, err := f.Snapshot(f.t.Context())
+	harness.NoError(f.t, err)
+	s.Close()
+	f.database.Exec(f.t, fmt.Sprintf(`UPDATE "pemba_%s".state SET layouts = '%s'`, f.file.Name, postgres.Layouts(s)))
+	r := s.Reports[members]
 	harness.NoError(f.t, errors.Join(r.Err, r.Doubt(), f.Claim(f.t.Context(), "here", nil)))
 	f.fence = client.SyncFence{Name: f.file.Name, Registration: fmt.Sprintf("%p%s+", f, f.fence.Registration)}
 	harness.NoError(f.t, f.Register(f.t.Context(), "here", f.fence))

@@ -49,6 +49,7 @@ BEGIN
       version bigint PRIMARY KEY DEFAULT 0,
       destination text,
       compared text NOT NULL DEFAULT '',
+      layouts text NOT NULL DEFAULT '',
       registration text,
       sequence numeric,
       rounds bigint NOT NULL DEFAULT 0,

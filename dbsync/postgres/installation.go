@@ -104,7 +104,7 @@ func (db *DB) Bind(ctx context.Context, destination string) error {
 	if _, err := db.Load(ctx); err != nil {
 		return err
 	}
-	changes := "destination = " + literal(destination) + ", registration = NULL, snapshot = NULL, token = NULL"
+	changes := "destination = " + literal(destination) + ", registration = NULL, layouts = '', snapshot = NULL, token = NULL"
 	return db.commitFenced(ctx, "bind the sync", db.update("state", changes, "true"))
 }
 

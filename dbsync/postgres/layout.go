@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
@@ -31,8 +32,6 @@ type layout struct {
 
 	// fingerprint changes whenever the query may have another meaning, or a trigger may have missed a change.
 	fingerprint string
-	// files lists the files of the tables in the previous snapshot. TRUNCATE changes it. It is empty before the first snapshot.
-	files string
 
 	// After a timeout, the query for all rows or the one for keys fails at once until this time. They are separate,
 	// because the revocations of single keys can often continue.
@@ -175,10 +174,8 @@ func (s *Snapshot) compareLayouts(ctx context.Context, isPatient bool) error {
 		return err
 	}
 	for _, r := range s.db.verified() {
-		if _, files := catalog.describe(r.layout); files != r.layout.files {
-			r.layout.files = files
-			s.renewed = append(s.renewed, r.Shape)
-		}
+		_, files := catalog.describe(r.layout)
+		s.layouts[r.Shape] = fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, r.Shapes, r.Query, r.layout.names, r.layout.fingerprint, files)))[:32]
 	}
 	return nil
 }
@@ -186,7 +183,7 @@ func (s *Snapshot) compareLayouts(ctx context.Context, isPatient bool) error {
 // A catalog describes the objects of the database. Its keys are OIDs, with a prefix such as "table ", "file " or "enum ".
 type catalog map[string]string
 
-// describe returns the values that layout.fingerprint and layout.files have in c. files is never empty.
+// describe returns the value that layout.fingerprint has in c, and the files of the tables, which TRUNCATE changes.
 func (c catalog) describe(l *layout) (fingerprint, files string) {
 	join := func(prefix string, oids []string) string {
 		values := []string{prefix}

@@ -3,6 +3,8 @@ package postgres
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -15,7 +17,8 @@ import (
 type Round struct {
 	*Snapshot
 	// Marks holds the marks of each relation under its first shape. It includes the marks that earlier rounds
-	// kept. A relation is marked as a whole if it may have changed without marks since the previous round.
+	// kept. A relation is marked as a whole if it may have changed without marks since the previous round,
+	// which may be that of another follower.
 	Marks map[tuple.Shape]Keys
 
 	// visible says which transactions the round has seen.
@@ -34,6 +37,9 @@ type Outcome struct {
 	Obstacle string
 	// Compared is the new value of Installation.Compared.
 	Compared []string
+	// Stale holds the first shapes of the relations that may differ from pemba in keys without marks. The first round of
+	// the next registration marks them as a whole.
+	Stale []tuple.Shape
 	// Keep holds keys that stay marked. HasWork ignores them.
 	Keep map[tuple.Shape]Keys
 }
@@ -116,7 +122,7 @@ func (r *Round) readMarks(ctx context.Context) error {
 	// The lock keeps TRUNCATE from removing marks after the version has been read. The statistics of a queue are
 	// always out of date, so the planner has to be told to use the index.
 	rows, err := r.run(ctx, fmt.Sprintf(`LOCK %[1]s.marks IN ACCESS SHARE MODE; SET LOCAL enable_seqscan = off;
-		SELECT pg_current_snapshot(), %[2]s FROM %[3]s WHERE %[4]s`,
+		SELECT pg_current_snapshot(), %[2]s, layouts FROM %[3]s WHERE %[4]s`,
 		db.schema, db.currentVersion(), db.row("state"), db.hasFence()))
 	switch {
 	case err != nil:
@@ -131,10 +137,15 @@ func (r *Round) readMarks(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, shape := range r.renewed {
-		keys := r.Marks[shape]
-		keys.IsAll = true
-		r.Marks[shape] = keys
+	if db.finished == "" {
+		db.layouts = strings.Fields(rows[0][2])
+	}
+	for shape, digest := range r.layouts {
+		if !slices.Contains(db.layouts, digest) {
+			keys := r.Marks[shape]
+			keys.IsAll = true
+			r.Marks[shape] = keys
+		}
 	}
 	// The savepoint is for ReadableRows.
 	_, err = r.run(ctx, "SET LOCAL enable_seqscan TO DEFAULT;"+limitQueries+"SAVEPOINT before_rows")
@@ -155,7 +166,14 @@ func (r *Round) Finish(ctx context.Context, outcome Outcome) error {
 	r.Close()
 	db := r.db
 	visible := literal(string(r.visible))
-	changes := fmt.Sprintf("sequence = %d, compared = %s", outcome.Fence.Sequence, literal(strings.Join(outcome.Compared, " ")))
+	var current []string
+	for shape, digest := range r.layouts {
+		if !slices.Contains(outcome.Stale, shape) {
+			current = append(current, digest)
+		}
+	}
+	changes := fmt.Sprintf("sequence = %d, compared = %s, layouts = %s",
+		outcome.Fence.Sequence, literal(strings.Join(outcome.Compared, " ")), literal(strings.Join(current, " ")))
 	if outcome.Token != "" || outcome.Obstacle != "" {
 		changes += fmt.Sprintf(", rounds = rounds + 1, snapshot = %s, token = nullif(%s, ''), obstacle = %s",
 			visible, literal(outcome.Token), literal(outcome.Obstacle))
@@ -176,7 +194,7 @@ func (r *Round) Finish(ctx context.Context, outcome Outcome) error {
 	if len(rows) == 0 {
 		return ErrFenced
 	}
-	db.fence, db.finished = outcome.Fence, r.visible
+	db.fence, db.finished, db.layouts = outcome.Fence, r.visible, slices.Collect(maps.Values(r.layouts))
 	db.watchdog.stalls.Store(0)
 	return nil
 }

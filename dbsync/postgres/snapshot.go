@@ -20,8 +20,8 @@ type Snapshot struct {
 	Reports map[tuple.Shape]Report
 
 	db *DB
-	// renewed holds the relations that may have changed without marks since the previous snapshot.
-	renewed []tuple.Shape
+	// layouts has a digest for each verified relation. While it stays the same, the relation has not changed without marks.
+	layouts map[tuple.Shape]string
 	// pg is the connection of the transaction. If it fails, the snapshot must not continue on a new one.
 	pg       *pgconn.PgConn
 	isClosed bool
@@ -126,7 +126,7 @@ func (db *DB) beginLocked(ctx context.Context, isPatient bool) (*Snapshot, error
 
 // begin starts a transaction on the open connection, with the given statements. Its first query takes the snapshot.
 func (db *DB) begin(ctx context.Context, statements string) (*Snapshot, error) {
-	s := &Snapshot{db: db, pg: db.work.pg}
+	s := &Snapshot{db: db, pg: db.work.pg, layouts: map[tuple.Shape]string{}}
 	if _, err := s.run(ctx, beginSnapshot+statements); err != nil {
 		s.Close()
 		return nil, err

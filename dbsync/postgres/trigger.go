@@ -45,7 +45,7 @@ func (t target) source() string { return t.shape.String() + " " + string(t.side)
 
 // A trigger marks the values of one column for one sync. In the database, it consists of a function, and
 // a trigger on each partition. Relations that use the same column share it, so that the application writes
-// only one mark. TRUNCATE needs no trigger; see layout.files.
+// only one mark. TRUNCATE needs no trigger; see Snapshot.layouts.
 type trigger struct {
 	sync  string
 	table syncfile.TableName
