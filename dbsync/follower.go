@@ -17,6 +17,7 @@ import (
 )
 
 // After an error, a follower waits for minBackoff. The wait doubles up to maxBackoff until a round succeeds.
+// maxBackoff is long enough for another follower to take the lease.
 const (
 	minBackoff = 50 * time.Millisecond
 	maxBackoff = 2 * time.Second
@@ -95,7 +96,7 @@ func (f *Follower) Run(ctx context.Context) error {
 	defer db.Close()
 	backoff := minBackoff
 	for {
-		before := f.Status()
+		before, start := f.Status(), time.Now()
 		err := f.attempt(ctx, db)
 		if ctx.Err() != nil {
 			return nil
@@ -103,8 +104,14 @@ func (f *Follower) Run(ctx context.Context) error {
 		if fatal, ok := errors.AsType[startError](err); ok {
 			return fatal.error
 		}
-		if f.Status().Rounds > before.Rounds {
+		switch {
+		case errors.Is(err, postgres.ErrStalled):
+			backoff = maxBackoff
+		case f.Status().Rounds > before.Rounds:
 			backoff = minBackoff
+		case time.Since(start) > maxBackoff:
+			// A follower whose attempts fail slowly would otherwise hold the lease nearly all the time.
+			backoff = maxBackoff
 		}
 		f.logError(err)
 		for errors.Is(err, errReleased) {

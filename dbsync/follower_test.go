@@ -735,3 +735,46 @@ func TestFollower_NamesTheFunctionsThatItMayNotCall(t *testing.T) {
 	pgtest.Query(t, s.db.SuperuserURL, remedy)
 	s.follow(FollowerConfig{})
 }
+
+func TestFollower_RetriesSecondRowsUntilAnotherWriterDeletesTheFirst(t *testing.T) {
+	for _, n := range []int{1, fewRetriedRows + 1} {
+		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			s := newShop(t)
+			const single = "definition user {}\ndefinition team {}\ndefinition doc { relation viewer: user | team }"
+			harness.Must(s.c.WriteSchema(t.Context(), client.WriteSchemaRequest{Schema: single, Constraints: &client.Constraints{Single: []string{"doc#viewer"}}}))
+			viewersOnly, _, _ := strings.Cut(strings.Replace(shopFile, ", expires", "", 1), "  doc#banned@user")
+			s.install(viewersOnly)
+			touch(t, s.c, numbered("doc:%d#viewer@team:ops", n)...)
+			s.exec(fmt.Sprintf(`INSERT INTO viewers SELECT i, 'ann' FROM generate_series(1, %d) i`, n))
+			f, _ := s.follow(FollowerConfig{})
+			harness.Must(s.token())
+			harness.Must(s.c.Write(t.Context(), client.WriteRequest{Updates: deletions(t, numbered("doc:%d#viewer@team:ops", n))}))
+			want := numbered("doc:%d#viewer@user:ann", n)
+			if n <= fewRetriedRows {
+				harness.Must(s.token())
+				wantStored(t, s.c, want...)
+			}
+			s.await(want...)
+			if got := f.Status().Comparisons; got != 1 {
+				t.Errorf("got %d whole comparisons, want 1", got)
+			}
+		})
+	}
+}
+
+func deletions(t *testing.T, lines []string) (updates []client.Update) {
+	for _, found := range harness.Tuples(t, lines...) {
+		updates = append(updates, client.Update{Op: client.Delete, Tuple: found})
+	}
+	return updates
+}
+
+func TestFollower_GivesItsLeaseToOneThatCanRunTheQueries(t *testing.T) {
+	s := newShop(t)
+	s.exec(`INSERT INTO bans VALUES ('a', 'eve'); REVOKE SELECT ON bans FROM ` + s.db.FollowerRole)
+	unable, _ := s.follow(FollowerConfig{})
+	s.wantNoToken(FaultQuery)
+	s.follow(FollowerConfig{Database: pgconnect.Config{URL: s.db.OwnerURL}})
+	wantStored(t, s.c, "doc:a#banned@user:eve")
+	harness.Eventually(t, "the first follower to wait", func() bool { return unable.Status().State == StateStandby })
+}

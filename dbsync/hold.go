@@ -193,6 +193,17 @@ func (s badRowSet) update(compared scope, found []BadRow) (added []BadRow) {
 	return added
 }
 
+// mayHeal returns the rows that can become good without a mark.
+func (s badRowSet) mayHeal() []BadRow {
+	var rows []BadRow
+	for b := range s {
+		if b.mayHeal {
+			rows = append(rows, b)
+		}
+	}
+	return rows
+}
+
 // faults returns a fault for each shape with a row that holds back grants.
 func (s badRowSet) faults() []Fault {
 	shapes := map[string]bool{}

@@ -155,6 +155,9 @@ func (m *matcher) addBad(p pair, problem string, canMatter bool) {
 func (m *matcher) endRows() {
 	for p := range m.disputed {
 		m.addBad(p, "several rows have different caveats or contexts, and none of them covers the others", true)
+		row := m.bad[p]
+		row.mayHeal = slices.ContainsFunc(m.rules.restrictions(m.shape), func(t schema.TypeRestriction) bool { return t.Expiration })
+		m.bad[p] = row
 	}
 	m.disputed = nil
 }

@@ -22,6 +22,9 @@ type round struct {
 	// isWhole says that the round compares all relations in full. isRetry says that it does so with stale ones.
 	isWhole, isRetry bool
 
+	// retried holds the bad rows that the round reads again.
+	retried []BadRow
+
 	// marks and read say for each shape what is marked, and which rows the matchers have.
 	marks, read scope
 	matchers    []*matcher
@@ -37,6 +40,10 @@ func (s *session) round(ctx context.Context) error {
 	r := &round{session: s, start: time.Now(), marks: scope{}, read: scope{}, hasAllMarks: map[tuple.Shape]bool{}, faults: slices.Clone(s.vanished)}
 	r.isWhole = !r.start.Before(s.compareAt)
 	r.isRetry = len(s.stale) > 0 && !r.start.Before(s.retryAt)
+	r.retried = f.badRows.mayHeal()
+	if len(r.retried) > fewRetriedRows && r.start.Before(s.retryRowsAt) {
+		r.retried = nil
+	}
 	clusterStart := s.rules.clusterNow()
 	comparison, err := r.compare(ctx)
 	if err != nil {
@@ -78,6 +85,7 @@ func (s *session) round(ctx context.Context) error {
 	if err := r.source.Finish(ctx, outcome); err != nil {
 		return err
 	}
+	s.db.OfferLease(!r.source.IsReadable())
 	s.isUndecided = outcome.Token == "" && outcome.Obstacle == ""
 	if h == holdNothing {
 		s.completeAt = clusterStart
@@ -109,6 +117,9 @@ func (r *round) compare(ctx context.Context) (comparison *Comparison, err error)
 	if r.isRetry && !r.isWhole {
 		r.retryAt = time.Now().Add(max(minRetryInterval, retryFactor*time.Since(readAt)))
 	}
+	if len(r.retried) > 0 {
+		r.retryRowsAt = time.Now().Add(max(rowRetryInterval, retryFactor*time.Since(readAt)))
+	}
 	return comparison, err
 }
 
@@ -123,7 +134,7 @@ func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) er
 	r.noteReport(relation, report)
 	marks := r.source.Marks[relation.Shape]
 	_, isStale := r.stale[relation.Shape]
-	keys := marks
+	keys := withRows(marks, relation, r.retried)
 	keys.IsAll = marks.IsAll || r.isWhole || r.isRetry && isStale
 	if !keys.IsAll && len(keys.Objects)+len(keys.Subjects) == 0 {
 		return nil
@@ -148,6 +159,27 @@ func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) er
 	}
 	r.matchers = append(r.matchers, matchers...)
 	return nil
+}
+
+// withRows adds the keys of those rows that belong to a relation. It chooses the side that the triggers mark, which has an index.
+func withRows(keys postgres.Keys, relation syncfile.Relation, rows []BadRow) postgres.Keys {
+	isBySubject := slices.ContainsFunc(relation.Tables, func(t syncfile.Table) bool { return t.Subject != "" }) &&
+		!slices.ContainsFunc(relation.Tables, func(t syncfile.Table) bool { return t.Object != "" })
+	var objects, subjects []string
+	for _, b := range rows {
+		switch {
+		case !slices.Contains(relation.Shapes, b.Shape):
+		case isBySubject:
+			subjects = append(subjects, b.Subject)
+		default:
+			objects = append(objects, b.Object)
+		}
+	}
+	union := func(a, b []string) []string { return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b)))) }
+	if len(objects)+len(subjects) > 0 {
+		keys.Objects, keys.Subjects = union(keys.Objects, objects), union(keys.Subjects, subjects)
+	}
+	return keys
 }
 
 // noteReport records what is wrong with a relation whose query can be run.

@@ -69,6 +69,9 @@ type BadRow struct {
 
 	// isSecond says that the row is bad only because its object has another tuple in a single relation.
 	isSecond bool
+	// mayHeal says that the row can become good without a mark, because another sync deletes that tuple, or because a row
+	// with which it disagrees expires.
+	mayHeal bool
 }
 
 // String describes the row and its effect in one line.

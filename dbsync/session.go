@@ -34,6 +34,11 @@ const (
 	minRetryInterval = time.Second
 	retryFactor      = 5
 
+	// Every round reads up to fewRetriedRows bad rows again that may have healed. If there are more, they are read after
+	// rowRetryInterval, or after retryFactor times the duration of that round.
+	fewRetriedRows   = 100
+	rowRetryInterval = 3 * time.Second
+
 	// maxLoggedRows limits the bad rows that one round logs.
 	maxLoggedRows = 100
 )
@@ -65,6 +70,8 @@ type session struct {
 	// retryAt is when the stale relations are compared in full again, and compareAt when all are. compareAt is zero
 	// until the first round has finished.
 	retryAt, compareAt time.Time
+	// retryRowsAt is when the bad rows that may have healed are read again, however many they are.
+	retryRowsAt time.Time
 	// completeAt is the cluster's time before the snapshot of the last complete round, if any. A round of an earlier
 	// session does not count, because the destination may have been restored since.
 	completeAt time.Time

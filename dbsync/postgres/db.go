@@ -9,6 +9,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
@@ -47,6 +48,8 @@ type DB struct {
 	// control belongs to Lead, which renews the lease while work is busy with a long comparison.
 	control  connection
 	watchdog watchdog
+	// isOffered is the last argument of OfferLease within this lease.
+	isOffered atomic.Bool
 }
 
 // New returns the database of the named sync without connecting to it. The error is a *SetupError. Call Load

@@ -60,6 +60,7 @@ BEGIN
     CREATE TABLE {{schema}}.lease (
       version bigint PRIMARY KEY DEFAULT 0,
       holder text,
+      is_offered boolean NOT NULL DEFAULT false,
       expires timestamptz,
       renewed timestamptz
     ) WITH (vacuum_truncate = false);

@@ -14,6 +14,8 @@ const (
 	defaultTakeover = 5 * time.Second
 	// renewalsPerLease is the number of renewals, and of attempts by other followers, within that time.
 	renewalsPerLease = 5
+	// maxRenewalInterval makes them more frequent for a long lease, so that a free lease is soon taken.
+	maxRenewalInterval = time.Second
 	// stallTimeout is how long a follower keeps the lease while it reads and writes nothing.
 	stallTimeout = 30 * time.Second
 )
@@ -33,6 +35,23 @@ type watchdog struct {
 // It is safe for concurrent use.
 func (db *DB) NoteProgress() { db.watchdog.hasProgress.Store(true) }
 
+// OfferLease says whether a follower that can run all queries may take the lease. Until one does, this follower keeps it.
+func (db *DB) OfferLease(isOffered bool) { db.isOffered.Store(isOffered) }
+
+// canRunAllQueries reports whether a snapshot has all relations.
+func (db *DB) canRunAllQueries(ctx context.Context) bool {
+	// The definition may have changed while this follower was waiting.
+	if _, err := db.Load(ctx); err != nil {
+		return false
+	}
+	s, err := db.Snapshot(ctx)
+	if err != nil {
+		return false
+	}
+	s.Close()
+	return len(db.verified()) == len(db.relations)
+}
+
 // Lead waits until this follower holds the sync's lease, and then calls lead. It calls waiting after each
 // attempt that finds another holder. takeover is how long the lease lasts without a renewal; 0 means 5 seconds.
 //
@@ -44,11 +63,15 @@ func (db *DB) NoteProgress() { db.watchdog.hasProgress.Store(true) }
 // and the fence makes that safe.
 func (db *DB) Lead(ctx context.Context, takeover time.Duration, waiting func(), lead func(context.Context) error) error {
 	takeover = cmp.Or(takeover, defaultTakeover)
-	ticker := time.NewTicker(max(takeover/renewalsPerLease, time.Millisecond))
+	ticker := time.NewTicker(min(max(takeover/renewalsPerLease, time.Millisecond), maxRenewalInterval))
 	defer ticker.Stop()
+	db.OfferLease(false)
 	for {
 		// If the server's clock was set back, the lease of a dead holder must still end.
-		isHeld, err := db.extendLease(ctx, takeover, "holder IS NULL OR clock_timestamp() NOT BETWEEN renewed - (expires - renewed) AND expires")
+		isHeld, isOffered, err := db.extendLease(ctx, takeover, "holder IS NULL OR clock_timestamp() NOT BETWEEN renewed - (expires - renewed) AND expires")
+		if err == nil && !isHeld && isOffered && db.canRunAllQueries(ctx) {
+			isHeld, _, err = db.extendLease(ctx, takeover, "is_offered")
+		}
 		if err != nil {
 			return err
 		}
@@ -93,7 +116,7 @@ func (db *DB) renewLease(ctx context.Context, takeover time.Duration, ticks <-ch
 			w.stalls.Add(1)
 			return ErrStalled
 		}
-		isHeld, err := db.extendLease(ctx, takeover, "false")
+		isHeld, _, err := db.extendLease(ctx, takeover, "false")
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -106,17 +129,18 @@ func (db *DB) renewLease(ctx context.Context, takeover time.Duration, ticks <-ch
 }
 
 // extendLease extends the lease if this follower holds it, or if the SQL condition isFree is true.
-func (db *DB) extendLease(ctx context.Context, takeover time.Duration, isFree string) (isHeld bool, err error) {
-	changes := fmt.Sprintf("holder = %s, renewed = clock_timestamp(), expires = clock_timestamp() + '%d ms'", literal(db.id), takeover.Milliseconds())
-	rows, err := db.control.commit(ctx, fmt.Sprintf("WITH extended AS (%s) SELECT EXISTS (SELECT FROM extended) FROM %s",
+func (db *DB) extendLease(ctx context.Context, takeover time.Duration, isFree string) (isHeld, isOffered bool, err error) {
+	changes := fmt.Sprintf("holder = %s, is_offered = %t, renewed = clock_timestamp(), expires = clock_timestamp() + '%d ms'",
+		literal(db.id), db.isOffered.Load(), takeover.Milliseconds())
+	rows, err := db.control.commit(ctx, fmt.Sprintf("WITH extended AS (%s) SELECT EXISTS (SELECT FROM extended), is_offered FROM %s",
 		db.update("lease", changes, "holder = "+literal(db.id)+" OR "+isFree), db.row("lease")))
 	if err != nil {
-		return false, fmt.Errorf("extend the lease of the follower: %w", err)
+		return false, false, fmt.Errorf("extend the lease of the follower: %w", err)
 	}
 	if len(rows) == 0 {
-		return false, db.notInstalled()
+		return false, false, db.notInstalled()
 	}
-	return rows[0][0] == sqlTrue, nil
+	return rows[0][0] == sqlTrue, rows[0][1] == sqlTrue, nil
 }
 
 // releaseLease lets another follower take over at once, even if ctx has ended.

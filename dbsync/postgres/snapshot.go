@@ -134,6 +134,17 @@ func (db *DB) begin(ctx context.Context, statements string) (*Snapshot, error) {
 	return s, nil
 }
 
+// IsReadable reports whether the follower's role and settings suffice for all queries. A lock hinders every follower,
+// so it does not count.
+func (s *Snapshot) IsReadable() bool {
+	for _, report := range s.Reports {
+		if isSetupError(report.Err) {
+			return false
+		}
+	}
+	return true
+}
+
 // Close ends the transaction. Further calls do nothing.
 func (s *Snapshot) Close() {
 	if s.isClosed {
