@@ -46,6 +46,9 @@ func (tn *Tenant) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 	if err == nil {
 		err = r.ContextualOnly.verify(ev.graph, ev.view, r.Subject)
 	}
+	if err == nil {
+		err = ev.oldSyncs.requireUnused(ev.graph, r.Type, r.Permission)
+	}
 	if err != nil {
 		ev.recordList(ctx, &entry, err)
 		return nil, err

@@ -24,6 +24,8 @@ type Evaluator struct {
 	recording recording
 	// watermark belongs to Time.
 	watermark store.Watermark
+	// oldSyncs makes the questions fail that depend on these syncs.
+	oldSyncs oldSyncs
 
 	// Model is the ID of the store's model. It is empty if the ModelSelector was the zero value.
 	Model string
@@ -95,6 +97,7 @@ func (ev *Evaluator) use(ctx context.Context, tn *Tenant, v store.View, g *graph
 	}
 	ev.view, ev.graph, ev.Token = v, g, token
 	ev.Time, ev.watermark = now.Time(), now.Watermark
+	ev.oldSyncs = tn.oldSyncs(v, ev.mode)
 	return nil
 }
 
@@ -125,6 +128,10 @@ func (ev *Evaluator) Validate(ctx context.Context, q *Question, contextual []tup
 
 // check answers one question, and counts and logs the result.
 func (ev *Evaluator) check(ctx context.Context, q *Question, contextual []tuple.Tuple) (Answer, error) {
+	if err := ev.oldSyncs.requireUnused(ev.graph, q.Object.Type, q.Permission); err != nil {
+		ev.recordCheck(ctx, q, contextual, &Answer{}, err)
+		return Answer{}, err
+	}
 	buffer := newQuestionBuffer(ev)
 	defer buffer.release(1)
 	a, err := ev.service.checker.Check(ctx, ev.graph, ev.view, buffer.put(0, ev, q, contextual))
@@ -163,6 +170,9 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 			if buffer.results[i].Err != nil {
 				out[i].Err = questionErrorFor(ctx, buffer.results[i].Err)
 			}
+			if err := ev.oldSyncs.requireUnused(ev.graph, qs[i].Object.Type, qs[i].Permission); err != nil {
+				out[i] = BatchResult{Err: err}
+			}
 		}
 		first += n
 		qs, out = qs[n:], out[n:]
@@ -180,6 +190,9 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 
 // trace answers one question without the cache, and also returns the steps of its evaluation.
 func (ev *Evaluator) trace(ctx context.Context, t *task, q *Question, contextual []tuple.Tuple) (Answer, *Step, error) {
+	if err := ev.oldSyncs.requireUnused(ev.graph, q.Object.Type, q.Permission); err != nil {
+		return Answer{}, nil, err
+	}
 	e, err := ev.graph.Explain(ctx, ev.view, &graph.Question{
 		Object: q.Object, Permission: q.Permission, Subjects: append([]tuple.Subject{q.Subject}, q.Implied...),
 		Context: q.Context, Contextual: contextual, Now: ev.Time, Limits: ev.service.opts.Limits, Scheduler: t,

@@ -50,6 +50,9 @@ func (tn *Tenant) Expand(ctx context.Context, r ExpandRequest, use func(*Expansi
 // Expand computes the tree of a permission at the Evaluator's view, and passes it to use as
 // Tenant.Expand does. It ignores the request's consistency.
 func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
+	if err := ev.oldSyncs.requireUnused(ev.graph, r.Object.Type, r.Permission); err != nil {
+		return err
+	}
 	t := &task{scheduler: ev.service.scheduler}
 	defer t.release()
 	lease := t.Lease(ctx)
@@ -173,6 +176,9 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	}
 	if err == nil {
 		err = r.ContextualOnly.verify(g, v, r.Subject)
+	}
+	if err == nil {
+		err = tn.oldSyncs(v, r.Consistency.Mode).requireUnused(g, r.Object.Type, r.Permission)
 	}
 	if err != nil {
 		return nil, err

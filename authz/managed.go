@@ -3,6 +3,7 @@ package authz
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 	"strconv"
@@ -53,9 +54,9 @@ func fencedError(name string) *Error {
 		Fix:     "register again and compare all tuples"}
 }
 
-// managers says which sync manages each shape of a tenant. It is the value of store.SyncsRecord: an empty
-// line, followed by a sorted line "SHAPE SYNC" for each managed shape. Every write consults it, so it is
-// searched without being decoded. The zero value says that no shape is managed.
+// managers says which sync manages each shape of a tenant. It is the value of store.SyncsRecord: a
+// line with " SYNC=NANOSECONDS" for each maximum age, followed by a sorted line "SHAPE SYNC" for each managed shape.
+// Every write and every question consults it, so it is searched without being decoded. The zero value says that no shape is managed.
 type managers []byte
 
 // managersOf returns the managers in v.
@@ -67,9 +68,13 @@ func managersOf(v store.View) managers {
 // managers returns the managers that t describes.
 func (t syncTable) managers() managers {
 	lines := []string{"\n"}
-	for name, entry := range t {
+	for _, name := range slices.Sorted(maps.Keys(t)) {
+		entry := t[name]
 		if entry.IsReleased {
 			continue
+		}
+		if entry.MaxAge != 0 && len(entry.Shapes) > 0 {
+			lines[0] = fmt.Sprintf(" %s=%d%s", name, entry.MaxAge, lines[0])
 		}
 		for _, shape := range entry.Shapes {
 			lines = append(lines, shape+" "+name+"\n")

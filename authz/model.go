@@ -63,7 +63,7 @@ func (c *compiler) checkModel(ctx context.Context, m Model) (int64, error) {
 	return c.compiledSize(ctx, m.Schema, Constraints{})
 }
 
-// addModel adds m to the change c, unless the constraints do not hold for it. size is the result of checkModel.
+// addModel adds m to the change c, unless the constraints do not hold for it, or it breaks a sync. size is the result of checkModel.
 func (s *Store) addModel(ctx context.Context, c *modelChange, m Model, size int64) error {
 	constraints, err := constraintChangeAt(c.view, m.Constraints)
 	if err != nil {
@@ -78,7 +78,11 @@ func (s *Store) addModel(ctx context.Context, c *modelChange, m Model, size int6
 			return err
 		}
 	}
+	if err := s.tenant.requireSyncsFitModel(ctx, c.view, m.Schema); err != nil {
+		return err
+	}
 	c.preconditions, err = s.tenant.requireSingle(ctx, c.view, constraints)
+	c.preconditions = append(c.preconditions, store.Precondition{Kind: store.PreRecordUnchanged, Record: syncTableRecord, Since: c.view.Revision()})
 	c.addModel(m, size, constraints)
 	return err
 }

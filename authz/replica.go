@@ -73,7 +73,9 @@ type replicaPing struct {
 	age      time.Duration
 	// time is the node's time, in Unix nanoseconds.
 	time int64
-	// err says why the node could not read its clock.
+	// syncs holds the syncs that have a maximum age.
+	syncs []SyncAge
+	// err says why the node could not read its clock or the tenant.
 	err error
 }
 
@@ -102,6 +104,8 @@ type ReplicaPart struct {
 	Ping uint64
 	Age  time.Duration
 	Time int64
+	// Syncs accompanies Ping, and holds the syncs that had a maximum age at that moment.
+	Syncs []SyncAge
 }
 
 // OpenReplica starts the stream for a replica, and records that in the audit trail. The client must
@@ -215,6 +219,11 @@ func (rs *ReplicaStream) Ping(ctx context.Context, n uint64) {
 	p.revision = node.Store().Revision()
 	now, err := rs.tenant.log.readClock(ctx)
 	p.time, p.err = now.Time(), err
+	if v, err := node.Store().View(rs.tenant.name.stored, 0); err == nil {
+		p.syncs = rs.tenant.service.syncAgesIn(v, func(SyncAge) bool { return true })
+	} else if p.err == nil {
+		p.err = rs.tenant.watchError(err)
+	}
 	rs.ping.Store(p)
 	select {
 	case rs.pinged <- struct{}{}:
@@ -269,7 +278,7 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 		rs.caughtUpAt.Store(time.Now().UnixNano())
 		if ping != nil && ping.revision <= rs.sentRevision {
 			rs.ping.CompareAndSwap(ping, nil)
-			part := ReplicaPart{Token: rs.token(), Ping: ping.number, Age: ping.age, Time: ping.time}
+			part := ReplicaPart{Token: rs.token(), Ping: ping.number, Age: ping.age, Time: ping.time, Syncs: ping.syncs}
 			rs.addTupleCount(&part)
 			return part, nil
 		}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
@@ -142,10 +141,11 @@ func restoredSyncRecords(syncs []Sync, now int64) ([]store.RecordUpdate, error) 
 			return nil, &Error{Reason: apierr.InvalidField, Field: field + ".name", Value: truncate(entry.Name),
 				Message: "the name of a sync is invalid or repeated", Fix: "send each sync as ListSyncs returns it"}
 		}
-		if err := validateSync(entry.Shapes, entry.Source); err != nil {
+		if err := validateSync(entry); err != nil {
 			return nil, err.underField(field)
 		}
-		entry.Shapes = slices.Compact(slices.Sorted(slices.Values(entry.Shapes)))
+		entry.Shapes = sortedSet(entry.Shapes)
+		entry.release(entry.ReleasedShapes)
 		if err := table.manage(entry.Name, entry); err != nil {
 			return nil, err
 		}

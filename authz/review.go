@@ -75,6 +75,11 @@ func (s Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) 
 	if err != nil {
 		return err
 	}
+	for _, p := range q.Permissions {
+		if err := cmp.Or(ev.oldSyncs.requireUnused(ev.graph, p.Type, p.Name), Yield(ctx)); err != nil {
+			return err
+		}
+	}
 	lease := ev.task.Lease(ctx)
 	defer lease.Release()
 	out, err := ev.review(ctx, tn, r, q, lease)

@@ -35,7 +35,7 @@ type Warning = schema.Warning
 
 // Write replaces a tenant's schema. It fails if the new schema does not allow a stored tuple or
 // its context, unless that tuple has expired. Such expired tuples are deleted. It also fails unless
-// the constraints hold. In an OpenFGA store, it can change only the constraints.
+// the constraints hold and the syncs still fit. In an OpenFGA store, it can change only the constraints.
 func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (token string, warnings []Warning, err error) {
 	tn := s.tenant
 	if _, err := tn.latestView(); err == nil {
@@ -215,6 +215,10 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 		// The precondition will fail. Report that rather than any orphans.
 		return c, nil
 	}
+	if err := tn.requireSyncsFit(ctx, v, old, next.compiled.graph); err != nil {
+		return c, err
+	}
+	c.SyncsCheckedAt = v.Revision()
 	change, err := s.changeOf(ctx, old, next.compiled.graph, r.AllowUnusedValues)
 	if err != nil {
 		return c, err

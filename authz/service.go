@@ -35,6 +35,8 @@ type Options struct {
 	// false if it cannot tell the caller. It is called only for data that is older than
 	// DefaultMaxStaleness, and when LatestOrAny falls back. If it is nil, such questions are refused.
 	ReportAge func(ctx context.Context, age time.Duration) bool
+	// OldSyncs returns the syncs that are older than their maximum age. It is for a Reader, whose Source lacks the records of syncs.
+	OldSyncs func() []SyncAge
 	// FallBackToAny makes Service.DefaultMode return LatestOrAny.
 	FallBackToAny bool
 	// ForeignTokensLatest changes AtLeast for tokens of lost writes and of other clusters. Instead of

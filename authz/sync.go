@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 	"unicode/utf8"
 
 	"github.com/pemba-authz/pemba/proto/apierr"
+	"github.com/pemba-authz/pemba/schema/syncquery"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -27,6 +29,13 @@ type Sync struct {
 	Name string `json:"-"`
 	// Shapes holds the sorted texts of the shapes that it has registered and not given up. See tuple.Shape.
 	Shapes []string `json:"shapes"`
+	// ReleasedShapes holds the sorted shapes that ReleaseShapes has taken away. Registrations cannot take them back.
+	// Resume forgets them, and so does a registration that lacks them.
+	ReleasedShapes []string `json:"released_shapes,omitempty"`
+	// Queries says, for some of Shapes, what new schemas must fit.
+	Queries map[string]SyncQuery `json:"queries,omitempty"`
+	// MaxAge, unless it is zero, is the age beyond which the questions that depend on the sync fail.
+	MaxAge time.Duration `json:"max_age,omitempty"`
 	// Source identifies the database of the last registration.
 	Source     string `json:"source,omitempty"`
 	IsReleased bool   `json:"released,omitempty"`
@@ -39,6 +48,9 @@ type Sync struct {
 	// Health is zero if the sync has no shapes.
 	Health SyncHealth `json:"-"`
 }
+
+// A SyncQuery says what the source of a shape returns.
+type SyncQuery = syncquery.Columns
 
 // Syncs registers, releases and lists the syncs of a tenant.
 type Syncs struct{ tenant *Tenant }
@@ -71,6 +83,10 @@ type RegisterSyncRequest struct {
 	// Shapes holds the texts of the shapes to manage, besides those that the sync already has. A registration
 	// without shapes is for a single repair. It records Source and fences earlier repairs, and a released sync accepts it.
 	Shapes []string
+	// Queries describes some of Shapes. The others keep what earlier registrations have said.
+	Queries map[string]SyncQuery
+	// MaxAge replaces Sync.MaxAge. It is zero, or at least SyncLateAfter.
+	MaxAge time.Duration
 	Source string
 	// AllowNewSource accepts another Source than that of the sync's earlier registration.
 	AllowNewSource bool
@@ -85,7 +101,7 @@ func (s Syncs) Register(ctx context.Context, by Caller, r RegisterSyncRequest) (
 	if len(r.Shapes) == 0 && r.Source == "" {
 		return "", "", &Error{Reason: apierr.MissingField, Field: "shapes", Message: "the sync has no shapes", Fix: "name at least one, such as doc#viewer@user"}
 	}
-	if err := validateSync(r.Shapes, r.Source); err != nil {
+	if err := validateSync(Sync{Shapes: r.Shapes, Queries: r.Queries, MaxAge: r.MaxAge, Source: r.Source}); err != nil {
 		return "", "", err
 	}
 	first := SyncFence{Name: r.Name, Registration: rand.Text()}
@@ -104,8 +120,13 @@ func (s Syncs) Register(ctx context.Context, by Caller, r RegisterSyncRequest) (
 	return first.Registration, token, nil
 }
 
-func validateSync(shapes []string, source string) *Error {
+// validateSync checks the fields that a caller sets.
+func validateSync(s Sync) *Error {
+	shapes, source := slices.Concat(s.Shapes, s.ReleasedShapes), s.Source
 	switch {
+	case s.MaxAge != 0 && s.MaxAge < SyncLateAfter:
+		return &Error{Reason: apierr.InvalidField, Field: "max_age", Value: s.MaxAge.String(), Message: "the maximum age is too low",
+			Fix: fmt.Sprintf("use at least %v, or none", SyncLateAfter)}
 	case len(shapes) > maxSyncShapes:
 		return tooManyShapes(len(shapes))
 	case len(source) > maxSyncSource || !utf8.ValidString(source):
@@ -117,6 +138,12 @@ func validateSync(shapes []string, source string) *Error {
 			e := tupleError(err)
 			e.Field = fmt.Sprintf("shapes[%d]", i)
 			return e
+		}
+	}
+	for shape := range s.Queries {
+		if !slices.Contains(s.Shapes, shape) {
+			return &Error{Reason: apierr.InvalidField, Field: "queries", Value: truncate(shape),
+				Message: fmt.Sprintf("the query for %q belongs to none of the shapes", truncate(shape)), Fix: "add the shape, or remove the query"}
 		}
 	}
 	return nil
@@ -148,18 +175,36 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 			Fix: fmt.Sprintf(`name its shapes, or end it with "pemba sync remove %s"`, r.Name)}
 	}
 	// A shape that a registration has forgotten must stay with the sync, or nobody would notice that its revocations have stopped.
-	shapes := slices.Compact(slices.Sorted(slices.Values(slices.Concat(old.Shapes, r.Shapes))))
-	return t.manage(r.Name, Sync{Shapes: shapes, Source: r.Source})
+	entry := Sync{Shapes: sortedSet(old.Shapes, r.Shapes), Queries: map[string]SyncQuery{}, MaxAge: r.MaxAge, Source: r.Source}
+	maps.Copy(entry.Queries, old.Queries)
+	maps.Copy(entry.Queries, r.Queries)
+	entry.release(slices.DeleteFunc(old.ReleasedShapes, func(shape string) bool { return len(r.Shapes) > 0 && !slices.Contains(r.Shapes, shape) }))
+	return t.manage(r.Name, entry)
 }
+
+// sortedSet returns the sorted texts of some lists, each once.
+func sortedSet(lists ...[]string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+}
+
+// release moves shapes to s.ReleasedShapes.
+func (s *Sync) release(shapes []string) {
+	s.Shapes = slices.DeleteFunc(s.Shapes, func(shape string) bool { return slices.Contains(shapes, shape) })
+	maps.DeleteFunc(s.Queries, func(shape string, _ SyncQuery) bool { return slices.Contains(shapes, shape) })
+	s.ReleasedShapes = sortedSet(s.ReleasedShapes, shapes)
+}
+
+// size returns what s counts against maxSyncShapes.
+func (s Sync) size() int { return max(len(s.Shapes)+len(s.ReleasedShapes), 1) }
 
 // manage enters a sync into t, unless another one manages one of its shapes, or there are too many.
 func (t syncTable) manage(name string, entry Sync) error {
-	total := max(len(entry.Shapes), 1)
+	total := entry.size()
 	for otherName, other := range t {
 		if otherName == name {
 			continue
 		}
-		total += max(len(other.Shapes), 1)
+		total += other.size()
 		for _, shape := range other.Shapes {
 			if _, isWanted := slices.BinarySearch(entry.Shapes, shape); isWanted && !other.IsReleased && !entry.IsReleased {
 				return &Error{Reason: apierr.SyncConflict, Field: "shapes", Value: shape, Message: fmt.Sprintf("the sync %q already manages %s", otherName, shape),
@@ -184,33 +229,33 @@ func (s Syncs) Release(ctx context.Context, by Caller, name string) error {
 	})
 }
 
-// ReleaseShapes ends the registration of a sync, and takes some of its shapes away from it.
+// ReleaseShapes ends the registration of a sync, and takes some of its shapes away from it. See Sync.ReleasedShapes.
 func (s Syncs) ReleaseShapes(ctx context.Context, by Caller, name string, shapes []string) error {
 	if len(shapes) > maxSyncShapes {
 		return tooManyShapes(len(shapes))
 	}
 	return s.changeKnown(ctx, by, name, "release-shapes", func(t syncTable, entry Sync) error {
 		for _, shape := range shapes {
-			if !slices.Contains(entry.Shapes, shape) {
+			if !slices.Contains(entry.Shapes, shape) && !slices.Contains(entry.ReleasedShapes, shape) {
 				return &Error{Reason: apierr.InvalidField, Field: "shapes", Value: truncate(shape),
 					Message: fmt.Sprintf("the sync %q has no shape %q", name, truncate(shape)), Fix: `"pemba sync list" shows its shapes`}
 			}
 		}
-		entry.Shapes = slices.DeleteFunc(entry.Shapes, func(shape string) bool { return slices.Contains(shapes, shape) })
+		entry.release(shapes)
 		t[name] = entry
 		return nil
 	})
 }
 
-// Resume makes a released sync manage its shapes again, and lets it register.
+// Resume makes a released sync manage its shapes again, and lets it register, also the shapes of ReleaseShapes.
 func (s Syncs) Resume(ctx context.Context, by Caller, name string) error {
 	return s.changeKnown(ctx, by, name, "resume", func(t syncTable, entry Sync) error {
-		if !entry.IsReleased {
+		if !entry.IsReleased && len(entry.ReleasedShapes) == 0 {
 			e := unknownSync(name)
 			e.Message = fmt.Sprintf("there is no released sync %q", name)
 			return e
 		}
-		entry.IsReleased = false
+		entry.IsReleased, entry.ReleasedShapes = false, nil
 		return t.manage(name, entry)
 	})
 }

@@ -1,11 +1,13 @@
 package authz
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -36,6 +38,7 @@ func (h SyncHealth) IsLate() bool { return h.Age > SyncLateAfter }
 
 // A syncReport is the JSON in the record of a sync's last report. Its times are Unix nanoseconds.
 type syncReport struct {
+	// CompleteAt must stay the first field. See completeAtIn.
 	CompleteAt int64    `json:"complete_at"`
 	ReportedAt int64    `json:"reported_at"`
 	Faults     []string `json:"faults,omitempty"`
@@ -50,6 +53,14 @@ func reportIn(v store.View, name string) (report syncReport) {
 		return syncReport{}
 	}
 	return report
+}
+
+// completeAtIn returns reportIn(v, name).CompleteAt, and is fast enough for every question.
+func completeAtIn(v store.View, name string) int64 {
+	value, _, _ := v.Record(reportKey(name))
+	number, _, _ := bytes.Cut(bytes.TrimPrefix(value, []byte(`{"complete_at":`)), []byte{','})
+	completeAt, _ := strconv.ParseInt(string(number), 10, 64) // 0 if there is no report
+	return completeAt
 }
 
 func (r syncReport) update(name string) store.RecordUpdate {

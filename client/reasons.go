@@ -148,6 +148,10 @@ const (
 	// ReasonSyncSourceChanged has the code FAILED_PRECONDITION. The sync last copied from another
 	// database. Connect to the right database, or confirm that the sync has moved.
 	ReasonSyncSourceChanged Reason = "SYNC_SOURCE_CHANGED"
+	// ReasonSyncTooOld has the code FAILED_PRECONDITION. The answer depends on a sync that is older
+	// than its max_age. Repair the sync; "pemba sync list" shows its faults. In an emergency,
+	// "pemba sync release" lifts the limit.
+	ReasonSyncTooOld Reason = "SYNC_TOO_OLD"
 	// ReasonUnknownObject has the code NOT_FOUND. The object or subject of a review appears in no
 	// tuple. Check its spelling.
 	ReasonUnknownObject Reason = "UNKNOWN_OBJECT"
@@ -182,6 +186,10 @@ const (
 	// new schema or the stored tuples, or cannot be proved. Correct them, or change the constraints
 	// in the same write.
 	ReasonConstraintBroken Reason = "CONSTRAINT_BROKEN"
+	// ReasonSchemaBreaksSync has the code FAILED_PRECONDITION. The new schema does not fit a query
+	// of a sync. Change the sync first, or take the relation away from it with "pemba sync
+	// release".
+	ReasonSchemaBreaksSync Reason = "SCHEMA_BREAKS_SYNC"
 	// ReasonSingleRelation has the code FAILED_PRECONDITION. A single relation would get a second
 	// tuple, a userset, a wildcard or an expiry. To move an object, use OPERATION_REPLACE.
 	ReasonSingleRelation Reason = "SINGLE_RELATION"

@@ -70,6 +70,16 @@ type ReplicateMessage struct {
 	Asked time.Time
 	Age   time.Duration
 	Time  time.Time
+	// Syncs accompanies Asked, and holds the syncs that have a maximum age.
+	Syncs []ReplicatedSync
+}
+
+// A ReplicatedSync is a sync with a maximum age. Once it is older, the replica must not answer questions that depend on the
+// relations of its shapes. Age was measured after ReplicateMessage.Asked.
+type ReplicatedSync struct {
+	Name        string
+	Age, MaxAge time.Duration
+	Shapes      []string
 }
 
 // A ReplicatedRevision holds the changes of one revision, encoded for pemba's store.
@@ -133,6 +143,9 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 				part.Asked = sentAt
 				part.Age = m.GetAge().AsDuration()
 				part.Time = m.GetTime().AsTime()
+				for _, s := range m.GetSyncs() {
+					part.Syncs = append(part.Syncs, ReplicatedSync{Name: s.GetName(), Age: s.GetAge().AsDuration(), MaxAge: s.GetMaxAge().AsDuration(), Shapes: s.GetShapes()})
+				}
 			}
 			if part.Token != "" {
 				start.From = part.Token

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -17,6 +18,10 @@ type RegisterSyncRequest struct {
 	// Shapes lists the shapes that only this sync may write, besides those of its earlier registrations. A registration
 	// without shapes is for a single repair. It records Source and fences earlier repairs, and a released sync accepts it.
 	Shapes []tuple.Shape
+	// Queries describes the sources of some of Shapes. The server refuses new schemas that do not fit them, or lack one of the shapes.
+	Queries map[tuple.Shape]SyncQuery
+	// MaxAge, if set, makes the questions that depend on the sync fail with ReasonSyncTooOld while it is older. It is at least a minute.
+	MaxAge time.Duration
 	// Source identifies the database, in up to 256 bytes. It must not be secret.
 	Source string
 	// AllowNewSource accepts another Source than that of the sync's earlier registration.
@@ -25,6 +30,10 @@ type RegisterSyncRequest struct {
 	// the call fails with ReasonSyncFenced.
 	UnchangedSince string
 }
+
+// A SyncQuery says what the source of a shape returns, besides objects and subjects. HasRelation says that a value in
+// each row chooses the relation, which may then only give access.
+type SyncQuery struct{ HasRelation, HasCaveat, HasExpires bool }
 
 // A SyncFence identifies a registration of a sync, and one of its writes.
 type SyncFence struct {
@@ -48,6 +57,12 @@ func (c *Client) RegisterSync(ctx context.Context, r RegisterSyncRequest) (SyncF
 	}
 	for _, shape := range r.Shapes {
 		request.Shapes = append(request.Shapes, shape.String())
+	}
+	for shape, q := range r.Queries {
+		request.Queries = append(request.Queries, &pb.SyncQuery{Shape: shape.String(), HasRelation: q.HasRelation, HasCaveat: q.HasCaveat, HasExpires: q.HasExpires})
+	}
+	if r.MaxAge != 0 {
+		request.MaxAge = durationpb.New(r.MaxAge)
 	}
 	reply := new(pb.RegisterSyncResponse)
 	if err := c.change(ctx, pb.SyncService_RegisterSync_FullMethodName, request, reply); err != nil {
@@ -87,7 +102,12 @@ type Sync struct {
 	Fence SyncFence
 	// Shapes holds the texts of the sync's shapes, sorted.
 	Shapes []string
-	Source string
+	// ReleasedShapes holds those that ReleaseSyncShapes has taken away, and that registrations leave out.
+	ReleasedShapes []string
+	// Queries, whose keys are among Shapes, and MaxAge are those of its registrations.
+	Queries map[string]SyncQuery
+	MaxAge  time.Duration
+	Source  string
 	// IsReleased says that the sync manages nothing, and cannot register shapes until it is resumed.
 	IsReleased bool
 
@@ -106,9 +126,14 @@ func (c *Client) ListSyncs(ctx context.Context, tenant string) (syncs []Sync, to
 		return nil, "", err
 	}
 	for _, s := range reply.GetSyncs() {
+		queries := map[string]SyncQuery{}
+		for _, q := range s.GetQueries() {
+			queries[q.GetShape()] = SyncQuery{HasRelation: q.GetHasRelation(), HasCaveat: q.GetHasCaveat(), HasExpires: q.GetHasExpires()}
+		}
 		syncs = append(syncs, Sync{
 			Fence:  SyncFence{Name: s.GetName(), Registration: s.GetRegistration(), Sequence: s.GetSequence()},
 			Shapes: s.GetShapes(), Source: s.GetSource(), IsReleased: s.GetReleased(),
+			ReleasedShapes: s.GetReleasedShapes(), Queries: queries, MaxAge: s.GetMaxAge().AsDuration(),
 			Age: s.GetAge().AsDuration(), IsLate: s.GetLate(), Faults: s.GetFaults(),
 		})
 	}
@@ -122,7 +147,7 @@ func (c *Client) ReleaseSync(ctx context.Context, tenant, name string) error {
 }
 
 // ReleaseSyncShapes takes some shapes away from a sync, so that everybody may write them again. It also ends the
-// sync's registration. shapes must not be empty.
+// sync's registration. Later ones leave these shapes out, until one lacks them or ResumeSync is called. shapes must not be empty.
 func (c *Client) ReleaseSyncShapes(ctx context.Context, tenant, name string, shapes []tuple.Shape) error {
 	if len(shapes) == 0 {
 		return errors.New("there are no shapes to release")
@@ -139,7 +164,7 @@ func (c *Client) RemoveSync(ctx context.Context, tenant, name string) error {
 	return c.change(ctx, pb.SyncService_RemoveSync_FullMethodName, &pb.RemoveSyncRequest{Tenant: c.tenant(tenant), Name: name}, new(pb.RemoveSyncResponse))
 }
 
-// ResumeSync makes a released sync manage its shapes again, and lets it register.
+// ResumeSync makes a released sync manage its shapes again, and lets it register, also those of ReleaseSyncShapes.
 func (c *Client) ResumeSync(ctx context.Context, tenant, name string) error {
 	return c.change(ctx, pb.SyncService_ResumeSync_FullMethodName, &pb.ResumeSyncRequest{Tenant: c.tenant(tenant), Name: name}, new(pb.ResumeSyncResponse))
 }

@@ -46,7 +46,7 @@ func requireDestination(installed postgres.Installation, destination string, kno
 	switch {
 	case installed.Destination != "" && installed.Destination != destination:
 		problem = "is bound to another cluster or tenant; each tenant needs a sync of its own. If it has moved or was restored"
-	case installed.HasRegistered && len(known.Shapes) == 0 && !faulty.SyncNoFence:
+	case installed.HasRegistered && len(known.Shapes)+len(known.ReleasedShapes) == 0 && !faulty.SyncNoFence:
 		// A later "pemba sync run" makes the name known again, but without shapes.
 		problem = "has been removed from the tenant; to start it again"
 	default:

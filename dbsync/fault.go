@@ -18,13 +18,17 @@ const (
 	// FaultFull means that pemba has no room for more tuples.
 	FaultFull FaultKind = "full"
 	// FaultTriggers means that the marks of a relation may lack changes, so that it is compared in full all the
-	// time. This is the only kind that does not hold back grants.
+	// time. It does not hold back grants.
 	FaultTriggers FaultKind = "triggers"
+	// FaultConflict means that another sync manages a relation of the definition.
+	FaultConflict FaultKind = "conflict"
+	// FaultReleased means that a relation has been released, but is still in the definition. It does not hold back grants.
+	FaultReleased FaultKind = "released"
 )
 
 // FaultKinds returns all kinds.
 func FaultKinds() []FaultKind {
-	return []FaultKind{FaultQuery, FaultBadRows, FaultMaxDelete, FaultFull, FaultTriggers}
+	return []FaultKind{FaultQuery, FaultBadRows, FaultMaxDelete, FaultFull, FaultTriggers, FaultConflict, FaultReleased}
 }
 
 // obstacles explains the kinds that hold back grants. Every role of the database can read these texts, so they
@@ -34,6 +38,7 @@ var obstacles = map[FaultKind]string{
 	FaultBadRows:   "a row that may take access away, such as a ban, cannot be written",
 	FaultMaxDelete: "a comparison would delete too many tuples",
 	FaultFull:      "pemba is full",
+	FaultConflict:  "another sync manages one of its relations",
 }
 
 // A Fault is something that a person must repair, unless it ends by itself.

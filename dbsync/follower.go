@@ -13,7 +13,6 @@ import (
 	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/proto/apierr"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 // After an error, a follower waits for minBackoff. The wait doubles up to maxBackoff until a round succeeds.
@@ -130,7 +129,7 @@ func (f *Follower) logError(err error) {
 		if f.board.enter(StateReleased) {
 			f.log.Warn(`the sync has been released; waiting for "pemba sync resume"`)
 		}
-	case errors.Is(err, postgres.ErrChanged), errors.Is(err, errSchemaChanged):
+	case errors.Is(err, postgres.ErrChanged), errors.Is(err, errSchemaChanged), errors.Is(err, errOutdated):
 		f.log.Info("starting again", "cause", err)
 	default:
 		f.board.enter(StateFailing)
@@ -193,8 +192,8 @@ func isPermanent(err error) bool {
 var errReleased = errors.New("the sync has been released")
 
 // register makes this follower the only writer of its shapes, and returns its first fence.
-func (f *Follower) register(ctx context.Context, database string, shapes []tuple.Shape) (client.SyncFence, error) {
-	name := f.config.Name
+func (f *Follower) register(ctx context.Context, request client.RegisterSyncRequest) (client.SyncFence, error) {
+	name, database := f.config.Name, request.Source
 	isFirst := f.database == ""
 	if !isFirst && database != f.database {
 		// pemba may not notice this, because it forgets the database when a sync is removed.
@@ -203,9 +202,10 @@ func (f *Follower) register(ctx context.Context, database string, shapes []tuple
 	if faulty.SyncNoFence {
 		return client.SyncFence{Name: name, Registration: "none"}, nil
 	}
-	request := client.RegisterSyncRequest{Name: name, Shapes: shapes, Source: database, AllowNewSource: isFirst && f.config.AllowNewDatabase}
+	request.Name, request.AllowNewSource = name, isFirst && f.config.AllowNewDatabase
 	fence, err := f.client.RegisterSync(ctx, request)
-	isFatal := isFirst && isPermanent(err)
+	// After a conflict, the next attempt leaves out the shape that another sync has just taken.
+	isFatal := isFirst && isPermanent(err) && !hasReason(err, client.ReasonSyncConflict)
 	switch {
 	case err == nil:
 		f.database = database

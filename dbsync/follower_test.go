@@ -328,6 +328,7 @@ func TestFollower_RevokesWithoutConsentAfterTheFirstComparison(t *testing.T) {
 	harness.NoError(t, s.c.ReleaseSyncShapes(t.Context(), "", "shop", []tuple.Shape{s.file.Relations[0].Shape}))
 	viewers := numbered("doc:%d#viewer@user:ann", 200)
 	touch(t, s.c, viewers...)
+	harness.NoError(t, s.c.ResumeSync(t.Context(), "", "shop"))
 	for range 2 {
 		_, stop = s.follow(FollowerConfig{})
 		s.wantNoToken(FaultMaxDelete)
@@ -677,7 +678,7 @@ func TestSession_FinishesNoRoundAfterAnotherRegistration(t *testing.T) {
 		old := harness.Must(f.newSession(t.Context(), db))
 		err := db.Lead(t.Context(), time.Minute, func() {}, func(ctx context.Context) error {
 			harness.NoError(t, old.register(ctx))
-			harness.Must(f.register(ctx, old.database, s.file.Shapes()))
+			harness.Must(f.register(ctx, client.RegisterSyncRequest{Source: old.database, Shapes: s.file.Shapes()}))
 			s.exec(statement)
 			return old.round(ctx)
 		})
@@ -777,4 +778,63 @@ func TestFollower_GivesItsLeaseToOneThatCanRunTheQueries(t *testing.T) {
 	s.follow(FollowerConfig{Database: pgconnect.Config{URL: s.db.OwnerURL}})
 	wantStored(t, s.c, "doc:a#banned@user:eve")
 	harness.Eventually(t, "the first follower to wait", func() bool { return unable.Status().State == StateStandby })
+}
+
+func TestFollower_RegistersWhatANewSchemaMustFit(t *testing.T) {
+	s := newShop(t)
+	s.exec(`ALTER TABLE bans RENAME TO away`)
+	s.install("max_age: 5m\n" + strings.Replace(shopFile, "bans: {", "away: {", 1))
+	s.exec(`CREATE VIEW bans AS SELECT doc, who FROM away`)
+	f, _ := s.follow(FollowerConfig{})
+	write := func(old, new string) error {
+		_, err := s.c.WriteSchema(t.Context(), client.WriteSchemaRequest{Schema: strings.Replace(testSchema, old, new, 1)})
+		return err
+	}
+	if err := write("user:* | user with expiration", "user:*"); !hasReason(err, client.ReasonSchemaBreaksSync) {
+		t.Errorf("got %v for a schema without the expiry, want a refusal", err)
+	}
+
+	// The columns of a query that has failed are registered once it works.
+	s.exec(`CREATE OR REPLACE VIEW bans AS TABLE away; GRANT SELECT ON bans TO PUBLIC`)
+	s.awaitFaults(f)
+	if err := write("user | user with expiration | user with limit", "user"); !hasReason(err, client.ReasonSchemaBreaksSync) {
+		t.Errorf("got %v for a schema without the caveat, want a refusal", err)
+	}
+	if got := s.state().MaxAge; got != 5*time.Minute {
+		t.Errorf("got the maximum age %v, want 5m", got)
+	}
+}
+
+func TestFollower_RevokesWhileAnotherSyncManagesARelation(t *testing.T) {
+	s := newShop(t)
+	s.exec(`INSERT INTO viewers VALUES ('a', 'ann'), ('a', 'bob'); INSERT INTO bans VALUES ('a', 'eve')`)
+	touch(t, s.c, "doc:a#viewer@user:ann", "doc:a#viewer@user:bob", "doc:a#banned@user:old")
+	banned := s.file.Relations[1].Shapes
+	harness.Must(s.c.RegisterSync(t.Context(), client.RegisterSyncRequest{Name: "other", Shapes: banned}))
+	s.follow(FollowerConfig{})
+	s.exec(`UPDATE viewers SET who = 'new' WHERE who = 'ann'`)
+	s.wantNoToken(FaultConflict)
+	wantStored(t, s.c, "doc:a#viewer@user:bob", "doc:a#banned@user:old")
+
+	harness.NoError(t, s.c.ReleaseSyncShapes(t.Context(), "", "other", banned))
+	harness.Must(s.token())
+	wantStored(t, s.c, "doc:a#viewer@user:bob", "doc:a#viewer@user:new", "doc:a#banned@user:eve")
+}
+
+func TestFollower_LeavesOutAReleasedRelation(t *testing.T) {
+	s := newShop(t)
+	f, _ := s.follow(FollowerConfig{})
+	harness.NoError(t, s.c.ReleaseSyncShapes(t.Context(), "", "shop", s.file.Relations[1].Shapes))
+	s.exec(`INSERT INTO viewers VALUES ('a', 'ann'); INSERT INTO bans VALUES ('a', 'eve')`)
+	harness.Must(s.token())
+	wantStored(t, s.c, "doc:a#viewer@user:ann")
+	s.awaitFaults(f, FaultReleased)
+
+	viewersOnly, _, _ := strings.Cut(shopFile, "  doc#banned@user")
+	s.install(viewersOnly)
+	harness.Must(s.token())
+	s.awaitFaults(f)
+	s.install(shopFile)
+	harness.Must(s.token())
+	wantStored(t, s.c, "doc:a#viewer@user:ann", "doc:a#banned@user:eve")
 }

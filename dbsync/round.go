@@ -36,8 +36,11 @@ type round struct {
 
 // round takes a snapshot, writes the differences that it may, and deletes the snapshot's marks.
 func (s *session) round(ctx context.Context) error {
+	if err := s.confirmConflicts(ctx); err != nil {
+		return err
+	}
 	f := s.follower
-	r := &round{session: s, start: time.Now(), marks: scope{}, read: scope{}, hasAllMarks: map[tuple.Shape]bool{}, faults: slices.Clone(s.vanished)}
+	r := &round{session: s, start: time.Now(), marks: scope{}, read: scope{}, hasAllMarks: map[tuple.Shape]bool{}, faults: slices.Clone(s.lasting)}
 	r.isWhole = !r.start.Before(s.compareAt)
 	r.isRetry = len(s.stale) > 0 && !r.start.Before(s.retryAt)
 	r.retried = f.badRows.mayHeal()
@@ -124,12 +127,20 @@ func (r *round) compare(ctx context.Context) (comparison *Comparison, err error)
 }
 
 // readRelation reads the marked rows of a relation, or all of them. If its query fails for some row, the marked keys
-// without such a row are still read, so that their revocations continue. It fails only if the snapshot is lost.
+// without such a row are still read, so that their revocations continue. It fails only if the snapshot is lost,
+// or the registration is out of date.
 func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) error {
+	managed := r.managedOf(relation.Shapes)
+	if len(managed) == 0 {
+		return nil
+	}
 	report := r.source.Reports[relation.Shape]
 	if report.Err != nil {
 		r.stale[relation.Shape] = []Fault{{FaultQuery, report.Err.Error()}}
 		return nil
+	}
+	if err := r.confirmColumns(managed, report.Columns); err != nil {
+		return err
 	}
 	r.noteReport(relation, report)
 	marks := r.source.Marks[relation.Shape]
@@ -152,6 +163,7 @@ func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) er
 	if keys.IsAll {
 		delete(r.stale, relation.Shape)
 	}
+	matchers = slices.DeleteFunc(matchers, func(m *matcher) bool { return !r.managed[m.shape] })
 	for _, m := range matchers {
 		m.keys = keySet(keys)
 		r.marks[m.shape], r.read[m.shape] = keySet(marks), m.keys
@@ -187,7 +199,7 @@ func (r *round) noteReport(relation syncfile.Relation, report postgres.Report) {
 	for _, warning := range report.Warnings {
 		r.follower.warn(warning)
 	}
-	if err := r.rules.requireQuery(relation.Shapes, report.Columns); err != nil {
+	if err := r.rules.requireQuery(r.managedOf(relation.Shapes), report.Columns); err != nil {
 		r.faults = append(r.faults, Fault{FaultQuery, err.Error()})
 	}
 	if doubt := report.Doubt(); doubt != nil {
@@ -277,6 +289,8 @@ func (r *round) publish(faults []Fault, differences int) {
 		case slices.Contains(before, fault):
 		case fault.Kind == FaultTriggers:
 			f.log.Warn("comparing a relation in full every few seconds", "cause", fault.Detail)
+		case fault.Kind == FaultReleased:
+			f.log.Warn("leaving out a relation", "cause", fault.Detail)
 		default:
 			f.log.Error("holding back grants, and continuing with revocations", "cause", fault.Detail)
 		}

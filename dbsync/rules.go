@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/schema/syncquery"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -89,21 +90,12 @@ func readSchema(ctx context.Context, c *client.Client) (stored client.Schema, er
 
 // restrictions returns the combinations of caveat and expiry with which the schema allows a shape.
 func (r *rules) restrictions(shape tuple.Shape) []schema.TypeRestriction {
-	definition := r.graph.Schema().Definition(shape.Type)
-	if definition == nil || definition.Relation(shape.Relation) == nil {
-		return nil
-	}
-	return slices.DeleteFunc(slices.Clone(definition.Relation(shape.Relation).Types), func(t schema.TypeRestriction) bool {
-		return t.Type != shape.SubjectType || t.Relation != shape.SubjectRelation || t.Wildcard != shape.IsWildcard
-	})
+	return syncquery.Restrictions(r.graph.Schema(), shape)
 }
 
 // requireShape returns an error unless the schema allows some tuples of a shape.
 func (r *rules) requireShape(shape tuple.Shape) error {
-	if len(r.restrictions(shape)) > 0 {
-		return nil
-	}
-	return fmt.Errorf("%s: %w", shape, r.graph.Schema().ExplainNotAllowed(tupleOf(shape, pair{"ID", "ID"}, condition{})))
+	return syncquery.RequireShape(r.graph.Schema(), shape)
 }
 
 // requireQuery returns an error unless a query with the given columns fits the schema for all its shapes.
@@ -118,29 +110,7 @@ func (r *rules) requireQuery(shapes []tuple.Shape, columns postgres.Columns) err
 
 // requireColumns returns an error unless a query with the given columns fits the schema.
 func (r *rules) requireColumns(shape tuple.Shape, c postgres.Columns) error {
-	if err := r.requireShape(shape); err != nil {
-		return err
-	}
-	var allowsCaveat, allowsExpiry, isPossible bool
-	for _, t := range r.restrictions(shape) {
-		allowsCaveat = allowsCaveat || t.Caveat != ""
-		allowsExpiry = allowsExpiry || t.Expiration
-		isPossible = isPossible || (t.Caveat == "" || c.HasCaveat) && (!t.Expiration || c.HasExpires)
-	}
-	switch {
-	case c.HasRelation && !r.onlyGrants(shape):
-		// The row of a ban could have a misspelled value, and would be skipped.
-		return fmt.Errorf(`%s: the query has the column "relation", but this relation can take access away; give it a query of its own`, shape)
-	case c.HasContext && !c.HasCaveat:
-		return fmt.Errorf(`%s: the query has the column "context" without the column "caveat"; add the name of the caveat`, shape)
-	case c.HasCaveat && !allowsCaveat:
-		return fmt.Errorf(`%s: the query has the column "caveat", but the schema allows no caveat here; change one of them`, shape)
-	case c.HasExpires && !allowsExpiry:
-		return fmt.Errorf(`%s: the query has the column "expires", but the schema allows no expiry here; change one of them`, shape)
-	case !isPossible:
-		return fmt.Errorf(`%s: the schema accepts only "%s"; add the column "caveat" or "expires" to the query`, shape, r.restrictions(shape)[0])
-	}
-	return nil
+	return syncquery.RequireColumns(r.graph.Schema(), r.graph.Dependencies(), shape, c)
 }
 
 // onlyGrants reports whether the tuples of a shape can only give access.

@@ -16,7 +16,7 @@ func TestRules_VerifyAQueryAgainstTheSchema(t *testing.T) {
 		columns postgres.Columns
 		want    string
 	}{
-		{"doc#viewer@user", postgres.Columns{HasCaveat: true, HasContext: true, HasExpires: true}, "<nil>"},
+		{"doc#viewer@user", postgres.Columns{HasCaveat: true, HasExpires: true}, "<nil>"},
 		{"doc#viewer@user:*", postgres.Columns{}, "<nil>"},
 		{"doc#guest@user", postgres.Columns{HasExpires: true}, "<nil>"},
 		{"docs#viewer@user", postgres.Columns{}, "is not a type"},
@@ -25,7 +25,7 @@ func TestRules_VerifyAQueryAgainstTheSchema(t *testing.T) {
 		{"doc#banned@user:*", postgres.Columns{}, "is not a subject that doc#banned accepts"},
 		{"doc#viewer@team", postgres.Columns{}, "is not a subject that doc#viewer accepts"},
 		{"doc#guest@user", postgres.Columns{}, `accepts only "user with expiration"`},
-		{"doc#viewer@user", postgres.Columns{HasContext: true}, `without the column "caveat"`},
+		{"doc#banned@user", postgres.Columns{HasRelation: true}, "a query of its own"},
 		{"team#member@user", postgres.Columns{HasCaveat: true}, "allows no caveat"},
 		{"team#member@user", postgres.Columns{HasExpires: true}, "allows no expiry"},
 	} {

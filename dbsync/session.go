@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -59,8 +58,7 @@ type session struct {
 	database, destination string
 	// fence is the fence of the registration, or of the last write.
 	fence client.SyncFence
-	// vanished has a fault for each shape that pemba has registered, but that the definition lacks.
-	vanished []Fault
+	registration
 	// compared holds the shapes whose first comparison is over.
 	compared map[tuple.Shape]bool
 
@@ -117,34 +115,6 @@ func (f *Follower) newSession(ctx context.Context, db *postgres.DB) (*session, e
 		f.warn("a change that does not fit into one write may have no safe order, when " + hazard.String())
 	}
 	return s, nil
-}
-
-// register binds the sync, registers in pemba, and stores the fence in the database. It needs the lease.
-func (s *session) register(ctx context.Context) error {
-	f, shapes := s.follower, s.file.Shapes()
-	if err := s.db.Claim(ctx, s.destination, s.comparedShapes()); err != nil {
-		return err
-	}
-	var err error
-	s.fence, err = f.register(ctx, s.database, shapes)
-	if err != nil {
-		return err
-	}
-	if err := s.db.Register(ctx, s.destination, s.fence); err != nil {
-		return err
-	}
-	registered, _, err := f.readSync(ctx)
-	if err != nil {
-		return err
-	}
-	for _, text := range registered.Shapes {
-		if !slices.ContainsFunc(shapes, func(shape tuple.Shape) bool { return shape.String() == text }) {
-			s.vanished = append(s.vanished, Fault{FaultQuery, fmt.Sprintf(
-				`%s has vanished from the definition; apply the right output of "pemba sync sql", or run "pemba sync release %s --relation '%[1]s'"`, text, s.file.Name)})
-		}
-	}
-	maps.DeleteFunc(f.badRows, func(b BadRow, _ struct{}) bool { return !slices.Contains(shapes, b.Shape) })
-	return nil
 }
 
 func (s *session) comparedShapes() []string {

@@ -182,6 +182,19 @@ func (g *Graph) DependsOnTypes(typ, permission string) ([]string, error) {
 	return slices.Sorted(maps.Keys(types)), nil
 }
 
+// DependsOnAny reports whether an answer about a permission may depend on the tuples of a relation that matches, for
+// any kind of subject. An unknown permission depends on nothing.
+func (g *Graph) DependsOnAny(typ, permission string, matches func(typ, relation string) bool) bool {
+	var r Resolved
+	if _, err := g.resolvePermission(typ, permission, &r); err != nil {
+		return false
+	}
+	return slices.ContainsFunc(g.dependsOn(dependsKey{r.Program, everyKind}).shapes, func(id store.ShapeID) bool {
+		shape := g.syms.Shape(id)
+		return matches(g.syms.Name(shape.Type), g.syms.Name(shape.Relation))
+	})
+}
+
 // Dependencies says which tuples give access and which take it away.
 func (g *Graph) Dependencies() *schema.Dependencies {
 	d := g.polarities.Load()

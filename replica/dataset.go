@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/commitlog/clock"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -48,6 +49,8 @@ type freshness struct {
 	age time.Duration
 	// now is the server's time in Unix nanoseconds, read between pingSentAt and receivedAt.
 	now int64
+	// syncs holds the syncs that have a maximum age, with their ages at that time.
+	syncs []client.ReplicatedSync
 }
 
 // A revisionTime records the revision that a dataset had at a certain time.
@@ -72,6 +75,7 @@ func newDataset(tenant string, loaded *store.Store, checker *check.Checker, maxS
 	d.clock = clock.NewManual(d.now)
 	d.reader = authz.NewReader(d, tenant, checker, authz.Options{
 		MaxStaleness: maxStaleness,
+		OldSyncs:     d.oldSyncs,
 		// With a cache of one byte, the reader keeps only the two newest schemas.
 		SchemaCache: 1,
 		// The program chose MaxStaleness itself, so it need not be told the age of the data.
@@ -100,6 +104,22 @@ func (d *dataset) now() int64 {
 		return 0
 	}
 	return f.now + int64(time.Since(f.receivedAt))
+}
+
+// oldSyncs returns the syncs that may be older than their maximum age by now.
+func (d *dataset) oldSyncs() []authz.SyncAge {
+	f := d.fresh.Load()
+	if f == nil {
+		return nil
+	}
+	var old []authz.SyncAge
+	for _, s := range f.syncs {
+		s.Age += elapsedSince(f.pingSentAt)
+		if age := authz.SyncAge(s); age.IsTooOld() {
+			old = append(old, age)
+		}
+	}
+	return old
 }
 
 // Store implements commitlog.Source.

@@ -120,7 +120,7 @@ func (f *follower) handle(part *client.ReplicateMessage) error {
 		d.token.Store(&part.Token)
 	}
 	if !part.Asked.IsZero() {
-		d.fresh.Store(&freshness{pingSentAt: part.Asked, receivedAt: time.Now(), age: part.Age, now: part.Time.UnixNano()})
+		d.fresh.Store(&freshness{pingSentAt: part.Asked, receivedAt: time.Now(), age: part.Age, now: part.Time.UnixNano(), syncs: part.Syncs})
 	}
 	if d.fresh.Load() == nil {
 		return nil

@@ -129,6 +129,9 @@ func sendReplicaPart(send func(any) error, part *authz.ReplicaPart) error {
 		reply.Age = durationpb.New(part.Age)
 		reply.Time = timestamppb.New(time.Unix(0, part.Time))
 	}
+	for _, s := range part.Syncs {
+		reply.Syncs = append(reply.Syncs, &pembav1.ReplicateSync{Name: s.Name, Age: durationpb.New(s.Age), MaxAge: durationpb.New(s.MaxAge), Shapes: s.Shapes})
+	}
 	return send(reply)
 }
 

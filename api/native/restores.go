@@ -21,6 +21,7 @@ func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestore
 	for _, given := range r.GetSyncs() {
 		request.Syncs = append(request.Syncs, authz.Sync{
 			Name: given.GetName(), Shapes: given.GetShapes(), Source: given.GetSource(), IsReleased: given.GetReleased(),
+			ReleasedShapes: given.GetReleasedShapes(), Queries: syncQueriesOf(given.GetQueries()), MaxAge: given.GetMaxAge().AsDuration(),
 			Health: authz.SyncHealth{Age: given.GetAge().AsDuration()},
 		})
 	}

@@ -25,7 +25,7 @@ func (s *syncServer) RegisterSync(ctx context.Context, r *pembav1.RegisterSyncRe
 	}
 	registration, token, err := tenant.Syncs().Register(ctx, guard.CallerOf(ctx), authz.RegisterSyncRequest{
 		Name: r.GetName(), Shapes: r.GetShapes(), Source: r.GetSource(), AllowNewSource: r.GetAllowNewSource(),
-		UnchangedSince: r.GetUnchangedSince(),
+		UnchangedSince: r.GetUnchangedSince(), Queries: syncQueriesOf(r.GetQueries()), MaxAge: r.GetMaxAge().AsDuration(),
 	})
 	if err != nil {
 		return nil, err
@@ -47,6 +47,15 @@ func (s *syncServer) ListSyncs(ctx context.Context, r *pembav1.ListSyncsRequest)
 	for _, found := range syncs {
 		out := &pembav1.Sync{
 			Name: found.Name, Shapes: found.Shapes, Source: found.Source, Released: found.IsReleased, Registration: found.Registration, Sequence: found.Sequence,
+			ReleasedShapes: found.ReleasedShapes,
+		}
+		for _, shape := range found.Shapes {
+			if q, isKnown := found.Queries[shape]; isKnown {
+				out.Queries = append(out.Queries, &pembav1.SyncQuery{Shape: shape, HasRelation: q.HasRelation, HasCaveat: q.HasCaveat, HasExpires: q.HasExpires})
+			}
+		}
+		if found.MaxAge != 0 {
+			out.MaxAge = durationpb.New(found.MaxAge)
 		}
 		if len(found.Shapes) > 0 {
 			out.Age, out.Late, out.Faults = durationpb.New(found.Health.Age), found.Health.IsLate(), found.Health.Faults
@@ -115,6 +124,15 @@ func (s *syncServer) RemoveSync(ctx context.Context, r *pembav1.RemoveSyncReques
 		return nil, err
 	}
 	return &pembav1.RemoveSyncResponse{}, nil
+}
+
+// syncQueriesOf returns the queries by their shapes.
+func syncQueriesOf(given []*pembav1.SyncQuery) map[string]authz.SyncQuery {
+	queries := map[string]authz.SyncQuery{}
+	for _, q := range given {
+		queries[q.GetShape()] = authz.SyncQuery{HasRelation: q.GetHasRelation(), HasCaveat: q.GetHasCaveat(), HasExpires: q.GetHasExpires()}
+	}
+	return queries
 }
 
 // fenceOf converts the fence of a write. It returns the zero value if the write has none.

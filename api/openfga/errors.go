@@ -72,6 +72,8 @@ var (
 		apierr.ManagedRelation:  malformed,
 		apierr.SingleRelation:   malformed,
 		apierr.ConstraintBroken: invalidModel,
+		apierr.SchemaBreaksSync: invalidModel,
+		apierr.SyncTooOld:       malformed,
 		apierr.TupleDiffers:     conflict,
 		apierr.OtherType:        tokenOfOtherType,
 		apierr.StartTooOld:      invalidStartTime,

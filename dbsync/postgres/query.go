@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
+	"github.com/pemba-authz/pemba/schema/syncquery"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -29,7 +30,7 @@ type Row struct {
 }
 
 // Columns says which optional columns a query has.
-type Columns struct{ HasRelation, HasCaveat, HasContext, HasExpires bool }
+type Columns = syncquery.Columns
 
 // A keyType is the SQL type in which keys are compared with a column, so that its index can be used.
 type keyType string

@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -25,6 +26,8 @@ type File struct {
 	Path string
 	// Name identifies the sync, both in the tenant and in the database.
 	Name string
+	// MaxAge, unless it is zero, makes the questions that depend on the sync fail while it is older.
+	MaxAge time.Duration
 	// Text is the content of the file.
 	Text string
 	// Relations has the order of the file. It is not empty, and its shapes are distinct.
@@ -117,7 +120,7 @@ func CheckName(name string) error {
 }
 
 func (p parser) file(node *yaml.Node) (*File, error) {
-	fields, err := p.fields(node, "the file", "name", "relations")
+	fields, err := p.fields(node, "the file", "name", "max_age", "relations")
 	if err != nil {
 		return nil, err
 	}
@@ -136,6 +139,12 @@ func (p parser) file(node *yaml.Node) (*File, error) {
 		return nil, p.errorf(relations, `"relations" is empty; add a key such as doc#viewer@user`)
 	}
 	file := &File{Path: p.path, Name: name.Value}
+	if node := fields["max_age"]; node != nil {
+		file.MaxAge, err = time.ParseDuration(text(node))
+		if err != nil || file.MaxAge < time.Minute {
+			return nil, p.errorf(node, `"max_age" must be a duration of at least a minute, such as 90s or 5m`)
+		}
+	}
 	for _, e := range entries {
 		relation, err := p.relation(e)
 		if err != nil {
@@ -270,16 +279,17 @@ func (p parser) entries(node *yaml.Node, what string) ([]entry, error) {
 	return entries, nil
 }
 
-// fields returns the values of a mapping that may have only the two given keys.
-func (p parser) fields(node *yaml.Node, what, first, second string) (map[string]*yaml.Node, error) {
+// fields returns the values of a mapping that may have only the given keys.
+func (p parser) fields(node *yaml.Node, what string, keys ...string) (map[string]*yaml.Node, error) {
 	entries, err := p.entries(node, what)
 	if err != nil {
 		return nil, err
 	}
 	fields := map[string]*yaml.Node{}
 	for _, e := range entries {
-		if e.key.Value != first && e.key.Value != second {
-			return nil, p.errorf(e.key, "unknown key %q in %s; the keys are %q and %q", e.key.Value, what, first, second)
+		if !slices.Contains(keys, e.key.Value) {
+			last := len(keys) - 1
+			return nil, p.errorf(e.key, `unknown key %q in %s; the keys are "%s" and %q`, e.key.Value, what, strings.Join(keys[:last], `", "`), keys[last])
 		}
 		fields[e.key.Value] = e.value
 	}

@@ -53,6 +53,8 @@ func TestParse_RefusesMistakesWithTheirLine(t *testing.T) {
 		{"name: shop\n", "", "sync.yaml:1: the file needs"},
 		{"name: shop", "name: a b", "sync.yaml:1: the name of a sync"},
 		{"name: shop", "name: null", "sync.yaml:1: the name of a sync"},
+		{"relations:", "max_age: 59s\nrelations:", `sync.yaml:2: "max_age" must be`},
+		{"relations:", "max_age: 300\nrelations:", `sync.yaml:2: "max_age" must be`},
 		{"tables: {}", "table: {}", `sync.yaml:12: unknown key "table"`},
 		{"    tables: {}", "", "sync.yaml:10: doc#viewer@user:* needs"},
 		{"tables: {}", "tables: {a: {subject: b}}", "sync.yaml:12: the subject of doc#viewer@user:* is always"},

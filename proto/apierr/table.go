@@ -101,6 +101,9 @@ var sections = []Section{
 			"Another sync manages one of the shapes. Remove the shape from one of the syncs, or release the other sync."},
 		{"SYNC_SOURCE_CHANGED", CodeFailedPrecondition,
 			"The sync last copied from another database. Connect to the right database, or confirm that the sync has moved."},
+		{"SYNC_TOO_OLD", CodeFailedPrecondition,
+			`The answer depends on a sync that is older than its max_age. Repair the sync; "pemba sync list" shows its faults. ` +
+				`In an emergency, "pemba sync release" lifts the limit.`},
 		{"UNKNOWN_OBJECT", CodeNotFound,
 			"The object or subject of a review appears in no tuple. Check its spelling."},
 		{"UNKNOWN_SYNC", CodeNotFound,
@@ -123,6 +126,8 @@ var sections = []Section{
 			"The new schema does not allow some stored tuples. Delete these tuples first, or keep allowing them."},
 		{"CONSTRAINT_BROKEN", CodeFailedPrecondition,
 			"A constraint does not hold for the new schema or the stored tuples, or cannot be proved. Correct them, or change the constraints in the same write."},
+		{"SCHEMA_BREAKS_SYNC", CodeFailedPrecondition,
+			`The new schema does not fit a query of a sync. Change the sync first, or take the relation away from it with "pemba sync release".`},
 		{"SINGLE_RELATION", CodeFailedPrecondition,
 			"A single relation would get a second tuple, a userset, a wildcard or an expiry. To move an object, use OPERATION_REPLACE."},
 		{"REQUEST_ID_REUSED", CodeFailedPrecondition,

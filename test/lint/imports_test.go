@@ -72,6 +72,7 @@ var plan = []row{
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}},
 	{"graph/review", 2, []string{"graph", "schema", "store", "tuple", "internal/system/pace"}},
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/pace", "internal/system/prefetch"}},
+	{"schema/syncquery", 1, []string{"schema", "tuple"}},
 	{"schema/generate", 1, []string{"schema"}},
 	{"schema/openfga", 1, []string{"schema", "tuple", "internal/system/pace"}},
 	{"schema", 1, []string{"tuple", "internal/system/pace"}},

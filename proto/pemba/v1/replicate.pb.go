@@ -184,7 +184,10 @@ type ReplicateResponse struct {
 	Token string `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
 	// The number of tuples that the replica must have at the token. It is sent after a snapshot, and
 	// then once a minute.
-	Tuples        *uint64 `protobuf:"varint,7,opt,name=tuples,proto3,oneof" json:"tuples,omitempty"`
+	Tuples *uint64 `protobuf:"varint,7,opt,name=tuples,proto3,oneof" json:"tuples,omitempty"`
+	// The syncs that have a max_age, as they were when the ping arrived. Only the answer to a ping has
+	// this field.
+	Syncs         []*ReplicateSync `protobuf:"bytes,8,rep,name=syncs,proto3" json:"syncs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -268,6 +271,86 @@ func (x *ReplicateResponse) GetTuples() uint64 {
 	return 0
 }
 
+func (x *ReplicateResponse) GetSyncs() []*ReplicateSync {
+	if x != nil {
+		return x.Syncs
+	}
+	return nil
+}
+
+// ReplicateSync says when a replica must stop answering the questions that depend on a sync.
+type ReplicateSync struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the sync.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The age of the sync.
+	Age *durationpb.Duration `protobuf:"bytes,2,opt,name=age,proto3" json:"age,omitempty"`
+	// The age from which these questions fail.
+	MaxAge *durationpb.Duration `protobuf:"bytes,3,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	// The shapes that the sync manages, sorted.
+	Shapes        []string `protobuf:"bytes,4,rep,name=shapes,proto3" json:"shapes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicateSync) Reset() {
+	*x = ReplicateSync{}
+	mi := &file_pemba_v1_replicate_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicateSync) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicateSync) ProtoMessage() {}
+
+func (x *ReplicateSync) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_replicate_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicateSync.ProtoReflect.Descriptor instead.
+func (*ReplicateSync) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReplicateSync) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ReplicateSync) GetAge() *durationpb.Duration {
+	if x != nil {
+		return x.Age
+	}
+	return nil
+}
+
+func (x *ReplicateSync) GetMaxAge() *durationpb.Duration {
+	if x != nil {
+		return x.MaxAge
+	}
+	return nil
+}
+
+func (x *ReplicateSync) GetShapes() []string {
+	if x != nil {
+		return x.Shapes
+	}
+	return nil
+}
+
 // ReplicateSnapshot is a part of a snapshot.
 type ReplicateSnapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -286,7 +369,7 @@ type ReplicateSnapshot struct {
 
 func (x *ReplicateSnapshot) Reset() {
 	*x = ReplicateSnapshot{}
-	mi := &file_pemba_v1_replicate_proto_msgTypes[3]
+	mi := &file_pemba_v1_replicate_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -298,7 +381,7 @@ func (x *ReplicateSnapshot) String() string {
 func (*ReplicateSnapshot) ProtoMessage() {}
 
 func (x *ReplicateSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_replicate_proto_msgTypes[3]
+	mi := &file_pemba_v1_replicate_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -311,7 +394,7 @@ func (x *ReplicateSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicateSnapshot.ProtoReflect.Descriptor instead.
 func (*ReplicateSnapshot) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{3}
+	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReplicateSnapshot) GetFirst() bool {
@@ -358,7 +441,7 @@ type ReplicateRevision struct {
 
 func (x *ReplicateRevision) Reset() {
 	*x = ReplicateRevision{}
-	mi := &file_pemba_v1_replicate_proto_msgTypes[4]
+	mi := &file_pemba_v1_replicate_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +453,7 @@ func (x *ReplicateRevision) String() string {
 func (*ReplicateRevision) ProtoMessage() {}
 
 func (x *ReplicateRevision) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_replicate_proto_msgTypes[4]
+	mi := &file_pemba_v1_replicate_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +466,7 @@ func (x *ReplicateRevision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicateRevision.ProtoReflect.Descriptor instead.
 func (*ReplicateRevision) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{4}
+	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReplicateRevision) GetRevision() uint64 {
@@ -420,7 +503,7 @@ const file_pemba_v1_replicate_proto_rawDesc = "" +
 	"\vpermissions\x18\x02 \x03(\tR\vpermissions\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\tR\x04from\x12!\n" +
 	"\fobject_types\x18\x04 \x03(\tR\vobjectTypes\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\tR\aversion\"\xb6\x02\n" +
+	"\aversion\x18\x05 \x01(\tR\aversion\"\xe5\x02\n" +
 	"\x11ReplicateResponse\x12\x12\n" +
 	"\x04ping\x18\x01 \x01(\x04R\x04ping\x12+\n" +
 	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12.\n" +
@@ -428,8 +511,14 @@ const file_pemba_v1_replicate_proto_rawDesc = "" +
 	"\bsnapshot\x18\x04 \x01(\v2\x1b.pemba.v1.ReplicateSnapshotR\bsnapshot\x129\n" +
 	"\trevisions\x18\x05 \x03(\v2\x1b.pemba.v1.ReplicateRevisionR\trevisions\x12\x14\n" +
 	"\x05token\x18\x06 \x01(\tR\x05token\x12\x1b\n" +
-	"\x06tuples\x18\a \x01(\x04H\x00R\x06tuples\x88\x01\x01B\t\n" +
-	"\a_tuples\"x\n" +
+	"\x06tuples\x18\a \x01(\x04H\x00R\x06tuples\x88\x01\x01\x12-\n" +
+	"\x05syncs\x18\b \x03(\v2\x17.pemba.v1.ReplicateSyncR\x05syncsB\t\n" +
+	"\a_tuples\"\x9c\x01\n" +
+	"\rReplicateSync\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
+	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\x122\n" +
+	"\amax_age\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\x12\x16\n" +
+	"\x06shapes\x18\x04 \x03(\tR\x06shapes\"x\n" +
 	"\x11ReplicateSnapshot\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\bR\x05first\x12!\n" +
 	"\fobject_types\x18\x02 \x03(\tR\vobjectTypes\x12\x16\n" +
@@ -454,27 +543,31 @@ func file_pemba_v1_replicate_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_replicate_proto_rawDescData
 }
 
-var file_pemba_v1_replicate_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_pemba_v1_replicate_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_pemba_v1_replicate_proto_goTypes = []any{
 	(*ReplicateRequest)(nil),      // 0: pemba.v1.ReplicateRequest
 	(*ReplicateStart)(nil),        // 1: pemba.v1.ReplicateStart
 	(*ReplicateResponse)(nil),     // 2: pemba.v1.ReplicateResponse
-	(*ReplicateSnapshot)(nil),     // 3: pemba.v1.ReplicateSnapshot
-	(*ReplicateRevision)(nil),     // 4: pemba.v1.ReplicateRevision
-	(*durationpb.Duration)(nil),   // 5: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*ReplicateSync)(nil),         // 3: pemba.v1.ReplicateSync
+	(*ReplicateSnapshot)(nil),     // 4: pemba.v1.ReplicateSnapshot
+	(*ReplicateRevision)(nil),     // 5: pemba.v1.ReplicateRevision
+	(*durationpb.Duration)(nil),   // 6: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 }
 var file_pemba_v1_replicate_proto_depIdxs = []int32{
 	1, // 0: pemba.v1.ReplicateRequest.start:type_name -> pemba.v1.ReplicateStart
-	5, // 1: pemba.v1.ReplicateResponse.age:type_name -> google.protobuf.Duration
-	6, // 2: pemba.v1.ReplicateResponse.time:type_name -> google.protobuf.Timestamp
-	3, // 3: pemba.v1.ReplicateResponse.snapshot:type_name -> pemba.v1.ReplicateSnapshot
-	4, // 4: pemba.v1.ReplicateResponse.revisions:type_name -> pemba.v1.ReplicateRevision
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	6, // 1: pemba.v1.ReplicateResponse.age:type_name -> google.protobuf.Duration
+	7, // 2: pemba.v1.ReplicateResponse.time:type_name -> google.protobuf.Timestamp
+	4, // 3: pemba.v1.ReplicateResponse.snapshot:type_name -> pemba.v1.ReplicateSnapshot
+	5, // 4: pemba.v1.ReplicateResponse.revisions:type_name -> pemba.v1.ReplicateRevision
+	3, // 5: pemba.v1.ReplicateResponse.syncs:type_name -> pemba.v1.ReplicateSync
+	6, // 6: pemba.v1.ReplicateSync.age:type_name -> google.protobuf.Duration
+	6, // 7: pemba.v1.ReplicateSync.max_age:type_name -> google.protobuf.Duration
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_replicate_proto_init() }
@@ -489,7 +582,7 @@ func file_pemba_v1_replicate_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_replicate_proto_rawDesc), len(file_pemba_v1_replicate_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

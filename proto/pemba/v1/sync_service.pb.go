@@ -34,7 +34,8 @@ type RegisterSyncRequest struct {
 	// No other sync may manage one of them. The sync also keeps the shapes of its earlier
 	// registrations, until ReleaseSync names them. A registration without shapes is for a single
 	// repair: it records its source, and fences the writes of earlier repairs. It fails if the sync
-	// manages shapes. A released sync accepts it, and stays released.
+	// manages shapes. A released sync accepts it, and stays released. A shape that ReleaseSync has
+	// named is left out, until ResumeSync is called or a registration lacks the shape.
 	Shapes []string `protobuf:"bytes,3,rep,name=shapes,proto3" json:"shapes,omitempty"`
 	// A text of up to 256 bytes that identifies the database, and is not secret. If the sync was
 	// registered with another source, the call fails with the reason SYNC_SOURCE_CHANGED.
@@ -45,8 +46,15 @@ type RegisterSyncRequest struct {
 	// fails with the reason SYNC_FENCED. So a program that has read its source before it registers
 	// never overwrites a newer copy.
 	UnchangedSince string `protobuf:"bytes,6,opt,name=unchanged_since,json=unchangedSince,proto3" json:"unchanged_since,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// What the queries of some of the shapes return. The other shapes keep what earlier registrations
+	// have said. The server refuses a schema with the reason SCHEMA_BREAKS_SYNC if it no longer has a
+	// shape of the sync, or no longer fits its query.
+	Queries []*SyncQuery `protobuf:"bytes,7,rep,name=queries,proto3" json:"queries,omitempty"`
+	// If set, questions that depend on the sync's relations fail with the reason SYNC_TOO_OLD while
+	// the sync is older than this. It must be at least a minute.
+	MaxAge        *durationpb.Duration `protobuf:"bytes,8,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RegisterSyncRequest) Reset() {
@@ -121,6 +129,94 @@ func (x *RegisterSyncRequest) GetUnchangedSince() string {
 	return ""
 }
 
+func (x *RegisterSyncRequest) GetQueries() []*SyncQuery {
+	if x != nil {
+		return x.Queries
+	}
+	return nil
+}
+
+func (x *RegisterSyncRequest) GetMaxAge() *durationpb.Duration {
+	if x != nil {
+		return x.MaxAge
+	}
+	return nil
+}
+
+// SyncQuery says what the source of one shape returns, besides objects and subjects.
+type SyncQuery struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The shape. Required.
+	Shape string `protobuf:"bytes,1,opt,name=shape,proto3" json:"shape,omitempty"`
+	// True if a value in each row chooses the relation. That relation may then only give access,
+	// because a row with a misspelled value is skipped.
+	HasRelation bool `protobuf:"varint,2,opt,name=has_relation,json=hasRelation,proto3" json:"has_relation,omitempty"`
+	// True if rows can have a caveat.
+	HasCaveat bool `protobuf:"varint,3,opt,name=has_caveat,json=hasCaveat,proto3" json:"has_caveat,omitempty"`
+	// True if rows can have an expiry.
+	HasExpires    bool `protobuf:"varint,4,opt,name=has_expires,json=hasExpires,proto3" json:"has_expires,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SyncQuery) Reset() {
+	*x = SyncQuery{}
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SyncQuery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SyncQuery) ProtoMessage() {}
+
+func (x *SyncQuery) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SyncQuery.ProtoReflect.Descriptor instead.
+func (*SyncQuery) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *SyncQuery) GetShape() string {
+	if x != nil {
+		return x.Shape
+	}
+	return ""
+}
+
+func (x *SyncQuery) GetHasRelation() bool {
+	if x != nil {
+		return x.HasRelation
+	}
+	return false
+}
+
+func (x *SyncQuery) GetHasCaveat() bool {
+	if x != nil {
+		return x.HasCaveat
+	}
+	return false
+}
+
+func (x *SyncQuery) GetHasExpires() bool {
+	if x != nil {
+		return x.HasExpires
+	}
+	return false
+}
+
 // RegisterSyncResponse means that the registration is durable.
 type RegisterSyncResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -134,7 +230,7 @@ type RegisterSyncResponse struct {
 
 func (x *RegisterSyncResponse) Reset() {
 	*x = RegisterSyncResponse{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[1]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -146,7 +242,7 @@ func (x *RegisterSyncResponse) String() string {
 func (*RegisterSyncResponse) ProtoMessage() {}
 
 func (x *RegisterSyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[1]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -159,7 +255,7 @@ func (x *RegisterSyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterSyncResponse.ProtoReflect.Descriptor instead.
 func (*RegisterSyncResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{1}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *RegisterSyncResponse) GetRegistration() string {
@@ -191,7 +287,7 @@ type SyncFence struct {
 
 func (x *SyncFence) Reset() {
 	*x = SyncFence{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[2]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -203,7 +299,7 @@ func (x *SyncFence) String() string {
 func (*SyncFence) ProtoMessage() {}
 
 func (x *SyncFence) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[2]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -216,7 +312,7 @@ func (x *SyncFence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SyncFence.ProtoReflect.Descriptor instead.
 func (*SyncFence) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{2}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SyncFence) GetName() string {
@@ -259,7 +355,7 @@ type ReportSyncRequest struct {
 
 func (x *ReportSyncRequest) Reset() {
 	*x = ReportSyncRequest{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -271,7 +367,7 @@ func (x *ReportSyncRequest) String() string {
 func (*ReportSyncRequest) ProtoMessage() {}
 
 func (x *ReportSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -284,7 +380,7 @@ func (x *ReportSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportSyncRequest.ProtoReflect.Descriptor instead.
 func (*ReportSyncRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{3}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReportSyncRequest) GetTenant() string {
@@ -324,7 +420,7 @@ type ReportSyncResponse struct {
 
 func (x *ReportSyncResponse) Reset() {
 	*x = ReportSyncResponse{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -336,7 +432,7 @@ func (x *ReportSyncResponse) String() string {
 func (*ReportSyncResponse) ProtoMessage() {}
 
 func (x *ReportSyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -349,7 +445,7 @@ func (x *ReportSyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportSyncResponse.ProtoReflect.Descriptor instead.
 func (*ReportSyncResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{4}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{5}
 }
 
 // ListSyncsRequest names a tenant.
@@ -363,7 +459,7 @@ type ListSyncsRequest struct {
 
 func (x *ListSyncsRequest) Reset() {
 	*x = ListSyncsRequest{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +471,7 @@ func (x *ListSyncsRequest) String() string {
 func (*ListSyncsRequest) ProtoMessage() {}
 
 func (x *ListSyncsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +484,7 @@ func (x *ListSyncsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSyncsRequest.ProtoReflect.Descriptor instead.
 func (*ListSyncsRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{5}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListSyncsRequest) GetTenant() string {
@@ -411,7 +507,7 @@ type ListSyncsResponse struct {
 
 func (x *ListSyncsResponse) Reset() {
 	*x = ListSyncsResponse{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -423,7 +519,7 @@ func (x *ListSyncsResponse) String() string {
 func (*ListSyncsResponse) ProtoMessage() {}
 
 func (x *ListSyncsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -436,7 +532,7 @@ func (x *ListSyncsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSyncsResponse.ProtoReflect.Descriptor instead.
 func (*ListSyncsResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{6}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListSyncsResponse) GetSyncs() []*Sync {
@@ -476,14 +572,20 @@ type Sync struct {
 	// What is wrong, according to the last report. It also says if reports have stopped.
 	Faults []string `protobuf:"bytes,9,rep,name=faults,proto3" json:"faults,omitempty"`
 	// Name of the tenant. It is set only in StatusResponse.
-	Tenant        string `protobuf:"bytes,10,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Tenant string `protobuf:"bytes,10,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// What its registrations have said about the queries of its shapes.
+	Queries []*SyncQuery `protobuf:"bytes,11,rep,name=queries,proto3" json:"queries,omitempty"`
+	// The max_age of its last registration, if any.
+	MaxAge *durationpb.Duration `protobuf:"bytes,12,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	// The shapes that ReleaseSync has taken away, and that registrations cannot take back yet.
+	ReleasedShapes []string `protobuf:"bytes,13,rep,name=released_shapes,json=releasedShapes,proto3" json:"released_shapes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Sync) Reset() {
 	*x = Sync{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -495,7 +597,7 @@ func (x *Sync) String() string {
 func (*Sync) ProtoMessage() {}
 
 func (x *Sync) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -508,7 +610,7 @@ func (x *Sync) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sync.ProtoReflect.Descriptor instead.
 func (*Sync) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Sync) GetName() string {
@@ -581,6 +683,27 @@ func (x *Sync) GetTenant() string {
 	return ""
 }
 
+func (x *Sync) GetQueries() []*SyncQuery {
+	if x != nil {
+		return x.Queries
+	}
+	return nil
+}
+
+func (x *Sync) GetMaxAge() *durationpb.Duration {
+	if x != nil {
+		return x.MaxAge
+	}
+	return nil
+}
+
+func (x *Sync) GetReleasedShapes() []string {
+	if x != nil {
+		return x.ReleasedShapes
+	}
+	return nil
+}
+
 // ReleaseSyncRequest names a sync.
 type ReleaseSyncRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -588,7 +711,7 @@ type ReleaseSyncRequest struct {
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Name of the sync. Required.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// If set, the sync only gives up these shapes, and may register again at once.
+	// If set, the sync only gives up these shapes, and may register its others again at once.
 	Shapes        []string `protobuf:"bytes,3,rep,name=shapes,proto3" json:"shapes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -596,7 +719,7 @@ type ReleaseSyncRequest struct {
 
 func (x *ReleaseSyncRequest) Reset() {
 	*x = ReleaseSyncRequest{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -608,7 +731,7 @@ func (x *ReleaseSyncRequest) String() string {
 func (*ReleaseSyncRequest) ProtoMessage() {}
 
 func (x *ReleaseSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -621,7 +744,7 @@ func (x *ReleaseSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSyncRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseSyncRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReleaseSyncRequest) GetTenant() string {
@@ -654,7 +777,7 @@ type ReleaseSyncResponse struct {
 
 func (x *ReleaseSyncResponse) Reset() {
 	*x = ReleaseSyncResponse{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -666,7 +789,7 @@ func (x *ReleaseSyncResponse) String() string {
 func (*ReleaseSyncResponse) ProtoMessage() {}
 
 func (x *ReleaseSyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -679,7 +802,7 @@ func (x *ReleaseSyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSyncResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseSyncResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{10}
 }
 
 // ResumeSyncRequest names a sync.
@@ -687,7 +810,7 @@ type ResumeSyncRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Name of a released sync. Required.
+	// Name of a released sync, or of one with released shapes. Required.
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -695,7 +818,7 @@ type ResumeSyncRequest struct {
 
 func (x *ResumeSyncRequest) Reset() {
 	*x = ResumeSyncRequest{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -707,7 +830,7 @@ func (x *ResumeSyncRequest) String() string {
 func (*ResumeSyncRequest) ProtoMessage() {}
 
 func (x *ResumeSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -720,7 +843,7 @@ func (x *ResumeSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeSyncRequest.ProtoReflect.Descriptor instead.
 func (*ResumeSyncRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ResumeSyncRequest) GetTenant() string {
@@ -746,7 +869,7 @@ type ResumeSyncResponse struct {
 
 func (x *ResumeSyncResponse) Reset() {
 	*x = ResumeSyncResponse{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +881,7 @@ func (x *ResumeSyncResponse) String() string {
 func (*ResumeSyncResponse) ProtoMessage() {}
 
 func (x *ResumeSyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +894,7 @@ func (x *ResumeSyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeSyncResponse.ProtoReflect.Descriptor instead.
 func (*ResumeSyncResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{12}
 }
 
 // RemoveSyncRequest names a sync.
@@ -787,7 +910,7 @@ type RemoveSyncRequest struct {
 
 func (x *RemoveSyncRequest) Reset() {
 	*x = RemoveSyncRequest{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +922,7 @@ func (x *RemoveSyncRequest) String() string {
 func (*RemoveSyncRequest) ProtoMessage() {}
 
 func (x *RemoveSyncRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +935,7 @@ func (x *RemoveSyncRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSyncRequest.ProtoReflect.Descriptor instead.
 func (*RemoveSyncRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *RemoveSyncRequest) GetTenant() string {
@@ -838,7 +961,7 @@ type RemoveSyncResponse struct {
 
 func (x *RemoveSyncResponse) Reset() {
 	*x = RemoveSyncResponse{}
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -850,7 +973,7 @@ func (x *RemoveSyncResponse) String() string {
 func (*RemoveSyncResponse) ProtoMessage() {}
 
 func (x *RemoveSyncResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_sync_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_sync_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -863,21 +986,30 @@ func (x *RemoveSyncResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveSyncResponse.ProtoReflect.Descriptor instead.
 func (*RemoveSyncResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_sync_service_proto_rawDescGZIP(), []int{14}
 }
 
 var File_pemba_v1_sync_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_sync_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpemba/v1/sync_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xc4\x01\n" +
+	"\x1bpemba/v1/sync_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa7\x02\n" +
 	"\x13RegisterSyncRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06shapes\x18\x03 \x03(\tR\x06shapes\x12\x16\n" +
 	"\x06source\x18\x04 \x01(\tR\x06source\x12(\n" +
 	"\x10allow_new_source\x18\x05 \x01(\bR\x0eallowNewSource\x12'\n" +
-	"\x0funchanged_since\x18\x06 \x01(\tR\x0eunchangedSince\"P\n" +
+	"\x0funchanged_since\x18\x06 \x01(\tR\x0eunchangedSince\x12-\n" +
+	"\aqueries\x18\a \x03(\v2\x13.pemba.v1.SyncQueryR\aqueries\x122\n" +
+	"\amax_age\x18\b \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\"\x84\x01\n" +
+	"\tSyncQuery\x12\x14\n" +
+	"\x05shape\x18\x01 \x01(\tR\x05shape\x12!\n" +
+	"\fhas_relation\x18\x02 \x01(\bR\vhasRelation\x12\x1d\n" +
+	"\n" +
+	"has_caveat\x18\x03 \x01(\bR\thasCaveat\x12\x1f\n" +
+	"\vhas_expires\x18\x04 \x01(\bR\n" +
+	"hasExpires\"P\n" +
 	"\x14RegisterSyncResponse\x12\"\n" +
 	"\fregistration\x18\x01 \x01(\tR\fregistration\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\"_\n" +
@@ -895,7 +1027,7 @@ const file_pemba_v1_sync_service_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"O\n" +
 	"\x11ListSyncsResponse\x12$\n" +
 	"\x05syncs\x18\x01 \x03(\v2\x0e.pemba.v1.SyncR\x05syncs\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\tR\x05token\"\x97\x02\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\xa3\x03\n" +
 	"\x04Sync\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06shapes\x18\x02 \x03(\tR\x06shapes\x12\x16\n" +
@@ -907,7 +1039,10 @@ const file_pemba_v1_sync_service_proto_rawDesc = "" +
 	"\x04late\x18\b \x01(\bR\x04late\x12\x16\n" +
 	"\x06faults\x18\t \x03(\tR\x06faults\x12\x16\n" +
 	"\x06tenant\x18\n" +
-	" \x01(\tR\x06tenant\"X\n" +
+	" \x01(\tR\x06tenant\x12-\n" +
+	"\aqueries\x18\v \x03(\v2\x13.pemba.v1.SyncQueryR\aqueries\x122\n" +
+	"\amax_age\x18\f \x01(\v2\x19.google.protobuf.DurationR\x06maxAge\x12'\n" +
+	"\x0freleased_shapes\x18\r \x03(\tR\x0ereleasedShapes\"X\n" +
 	"\x12ReleaseSyncRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -944,47 +1079,52 @@ func file_pemba_v1_sync_service_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_sync_service_proto_rawDescData
 }
 
-var file_pemba_v1_sync_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_pemba_v1_sync_service_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
 var file_pemba_v1_sync_service_proto_goTypes = []any{
 	(*RegisterSyncRequest)(nil),   // 0: pemba.v1.RegisterSyncRequest
-	(*RegisterSyncResponse)(nil),  // 1: pemba.v1.RegisterSyncResponse
-	(*SyncFence)(nil),             // 2: pemba.v1.SyncFence
-	(*ReportSyncRequest)(nil),     // 3: pemba.v1.ReportSyncRequest
-	(*ReportSyncResponse)(nil),    // 4: pemba.v1.ReportSyncResponse
-	(*ListSyncsRequest)(nil),      // 5: pemba.v1.ListSyncsRequest
-	(*ListSyncsResponse)(nil),     // 6: pemba.v1.ListSyncsResponse
-	(*Sync)(nil),                  // 7: pemba.v1.Sync
-	(*ReleaseSyncRequest)(nil),    // 8: pemba.v1.ReleaseSyncRequest
-	(*ReleaseSyncResponse)(nil),   // 9: pemba.v1.ReleaseSyncResponse
-	(*ResumeSyncRequest)(nil),     // 10: pemba.v1.ResumeSyncRequest
-	(*ResumeSyncResponse)(nil),    // 11: pemba.v1.ResumeSyncResponse
-	(*RemoveSyncRequest)(nil),     // 12: pemba.v1.RemoveSyncRequest
-	(*RemoveSyncResponse)(nil),    // 13: pemba.v1.RemoveSyncResponse
-	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
+	(*SyncQuery)(nil),             // 1: pemba.v1.SyncQuery
+	(*RegisterSyncResponse)(nil),  // 2: pemba.v1.RegisterSyncResponse
+	(*SyncFence)(nil),             // 3: pemba.v1.SyncFence
+	(*ReportSyncRequest)(nil),     // 4: pemba.v1.ReportSyncRequest
+	(*ReportSyncResponse)(nil),    // 5: pemba.v1.ReportSyncResponse
+	(*ListSyncsRequest)(nil),      // 6: pemba.v1.ListSyncsRequest
+	(*ListSyncsResponse)(nil),     // 7: pemba.v1.ListSyncsResponse
+	(*Sync)(nil),                  // 8: pemba.v1.Sync
+	(*ReleaseSyncRequest)(nil),    // 9: pemba.v1.ReleaseSyncRequest
+	(*ReleaseSyncResponse)(nil),   // 10: pemba.v1.ReleaseSyncResponse
+	(*ResumeSyncRequest)(nil),     // 11: pemba.v1.ResumeSyncRequest
+	(*ResumeSyncResponse)(nil),    // 12: pemba.v1.ResumeSyncResponse
+	(*RemoveSyncRequest)(nil),     // 13: pemba.v1.RemoveSyncRequest
+	(*RemoveSyncResponse)(nil),    // 14: pemba.v1.RemoveSyncResponse
 	(*durationpb.Duration)(nil),   // 15: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 16: google.protobuf.Timestamp
 }
 var file_pemba_v1_sync_service_proto_depIdxs = []int32{
-	2,  // 0: pemba.v1.ReportSyncRequest.sync:type_name -> pemba.v1.SyncFence
-	14, // 1: pemba.v1.ReportSyncRequest.complete_time:type_name -> google.protobuf.Timestamp
-	7,  // 2: pemba.v1.ListSyncsResponse.syncs:type_name -> pemba.v1.Sync
-	15, // 3: pemba.v1.Sync.age:type_name -> google.protobuf.Duration
-	0,  // 4: pemba.v1.SyncService.RegisterSync:input_type -> pemba.v1.RegisterSyncRequest
-	3,  // 5: pemba.v1.SyncService.ReportSync:input_type -> pemba.v1.ReportSyncRequest
-	5,  // 6: pemba.v1.SyncService.ListSyncs:input_type -> pemba.v1.ListSyncsRequest
-	8,  // 7: pemba.v1.SyncService.ReleaseSync:input_type -> pemba.v1.ReleaseSyncRequest
-	10, // 8: pemba.v1.SyncService.ResumeSync:input_type -> pemba.v1.ResumeSyncRequest
-	12, // 9: pemba.v1.SyncService.RemoveSync:input_type -> pemba.v1.RemoveSyncRequest
-	1,  // 10: pemba.v1.SyncService.RegisterSync:output_type -> pemba.v1.RegisterSyncResponse
-	4,  // 11: pemba.v1.SyncService.ReportSync:output_type -> pemba.v1.ReportSyncResponse
-	6,  // 12: pemba.v1.SyncService.ListSyncs:output_type -> pemba.v1.ListSyncsResponse
-	9,  // 13: pemba.v1.SyncService.ReleaseSync:output_type -> pemba.v1.ReleaseSyncResponse
-	11, // 14: pemba.v1.SyncService.ResumeSync:output_type -> pemba.v1.ResumeSyncResponse
-	13, // 15: pemba.v1.SyncService.RemoveSync:output_type -> pemba.v1.RemoveSyncResponse
-	10, // [10:16] is the sub-list for method output_type
-	4,  // [4:10] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	1,  // 0: pemba.v1.RegisterSyncRequest.queries:type_name -> pemba.v1.SyncQuery
+	15, // 1: pemba.v1.RegisterSyncRequest.max_age:type_name -> google.protobuf.Duration
+	3,  // 2: pemba.v1.ReportSyncRequest.sync:type_name -> pemba.v1.SyncFence
+	16, // 3: pemba.v1.ReportSyncRequest.complete_time:type_name -> google.protobuf.Timestamp
+	8,  // 4: pemba.v1.ListSyncsResponse.syncs:type_name -> pemba.v1.Sync
+	15, // 5: pemba.v1.Sync.age:type_name -> google.protobuf.Duration
+	1,  // 6: pemba.v1.Sync.queries:type_name -> pemba.v1.SyncQuery
+	15, // 7: pemba.v1.Sync.max_age:type_name -> google.protobuf.Duration
+	0,  // 8: pemba.v1.SyncService.RegisterSync:input_type -> pemba.v1.RegisterSyncRequest
+	4,  // 9: pemba.v1.SyncService.ReportSync:input_type -> pemba.v1.ReportSyncRequest
+	6,  // 10: pemba.v1.SyncService.ListSyncs:input_type -> pemba.v1.ListSyncsRequest
+	9,  // 11: pemba.v1.SyncService.ReleaseSync:input_type -> pemba.v1.ReleaseSyncRequest
+	11, // 12: pemba.v1.SyncService.ResumeSync:input_type -> pemba.v1.ResumeSyncRequest
+	13, // 13: pemba.v1.SyncService.RemoveSync:input_type -> pemba.v1.RemoveSyncRequest
+	2,  // 14: pemba.v1.SyncService.RegisterSync:output_type -> pemba.v1.RegisterSyncResponse
+	5,  // 15: pemba.v1.SyncService.ReportSync:output_type -> pemba.v1.ReportSyncResponse
+	7,  // 16: pemba.v1.SyncService.ListSyncs:output_type -> pemba.v1.ListSyncsResponse
+	10, // 17: pemba.v1.SyncService.ReleaseSync:output_type -> pemba.v1.ReleaseSyncResponse
+	12, // 18: pemba.v1.SyncService.ResumeSync:output_type -> pemba.v1.ResumeSyncResponse
+	14, // 19: pemba.v1.SyncService.RemoveSync:output_type -> pemba.v1.RemoveSyncResponse
+	14, // [14:20] is the sub-list for method output_type
+	8,  // [8:14] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_sync_service_proto_init() }
@@ -998,7 +1138,7 @@ func file_pemba_v1_sync_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_sync_service_proto_rawDesc), len(file_pemba_v1_sync_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   15,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -48,7 +48,8 @@ type SyncServiceClient interface {
 	// ReleaseSync ends the registration of a sync, so that everybody may write its shapes again. Its
 	// tuples stay. The sync cannot register until ResumeSync is called.
 	ReleaseSync(ctx context.Context, in *ReleaseSyncRequest, opts ...grpc.CallOption) (*ReleaseSyncResponse, error)
-	// ResumeSync makes a released sync manage its shapes again, and lets it register.
+	// ResumeSync makes a released sync manage its shapes again, and lets it register. It also lets
+	// a sync register the shapes again that were released one by one.
 	ResumeSync(ctx context.Context, in *ResumeSyncRequest, opts ...grpc.CallOption) (*ResumeSyncResponse, error)
 	// RemoveSync ends a sync and forgets it. Its tuples stay, and everybody may write them.
 	RemoveSync(ctx context.Context, in *RemoveSyncRequest, opts ...grpc.CallOption) (*RemoveSyncResponse, error)
@@ -143,7 +144,8 @@ type SyncServiceServer interface {
 	// ReleaseSync ends the registration of a sync, so that everybody may write its shapes again. Its
 	// tuples stay. The sync cannot register until ResumeSync is called.
 	ReleaseSync(context.Context, *ReleaseSyncRequest) (*ReleaseSyncResponse, error)
-	// ResumeSync makes a released sync manage its shapes again, and lets it register.
+	// ResumeSync makes a released sync manage its shapes again, and lets it register. It also lets
+	// a sync register the shapes again that were released one by one.
 	ResumeSync(context.Context, *ResumeSyncRequest) (*ResumeSyncResponse, error)
 	// RemoveSync ends a sync and forgets it. Its tuples stay, and everybody may write them.
 	RemoveSync(context.Context, *RemoveSyncRequest) (*RemoveSyncResponse, error)

@@ -895,6 +895,16 @@ class Sync(TypedDict):
     late: bool
     faults: list[str]
     tenant: str
+    queries: list[SyncQuery]
+    maxAge: NotRequired[str]
+    releasedShapes: list[str]
+
+
+class SyncQuery(TypedDict):
+    shape: str
+    hasRelation: bool
+    hasCaveat: bool
+    hasExpires: bool
 
 
 class Tenant(TypedDict):

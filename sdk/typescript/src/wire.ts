@@ -861,6 +861,16 @@ export interface Sync {
   late: boolean;
   faults: string[];
   tenant: string;
+  queries: SyncQuery[];
+  maxAge?: string;
+  releasedShapes: string[];
+}
+
+export interface SyncQuery {
+  shape: string;
+  hasRelation: boolean;
+  hasCaveat: boolean;
+  hasExpires: boolean;
 }
 
 export interface Tenant {

@@ -56,6 +56,10 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 	}
 	for _, s := range syncs {
 		restored := &pb.Sync{Name: s.Name, Shapes: s.Shapes, Source: s.Source, Released: s.IsReleased, Age: durationpb.New(s.Health.Age)}
+		restored.ReleasedShapes, restored.MaxAge = s.ReleasedShapes, durationpb.New(s.MaxAge)
+		for shape, q := range s.Queries {
+			restored.Queries = append(restored.Queries, &pb.SyncQuery{Shape: shape, HasRelation: q.HasRelation, HasCaveat: q.HasCaveat, HasExpires: q.HasExpires})
+		}
 		r.request.Syncs = append(r.request.Syncs, restored)
 	}
 	if err := r.begin(ctx); err != nil {

@@ -69,9 +69,13 @@ func printSync(stdio *cli.IO, s client.Sync) error {
 		return cli.PrintJSON(stdio.Out, map[string]any{
 			"name": s.Fence.Name, "state": state, "shapes": append([]string{}, s.Shapes...), "source": s.Source,
 			"age_seconds": s.Age.Seconds(), "faults": append([]string{}, s.Faults...),
+			"max_age_seconds": s.MaxAge.Seconds(), "released_shapes": append([]string{}, s.ReleasedShapes...),
 		})
 	}
 	text := fmt.Sprintf("%s\t%s\t%s\t%s\n", s.Fence.Name, state, age, strings.Join(s.Shapes, " "))
+	if s.MaxAge != 0 && s.Age > s.MaxAge && !s.IsReleased {
+		text += fmt.Sprintf("\tthe sync is older than its max_age of %v, so the questions that depend on it fail\n", s.MaxAge)
+	}
 	for _, fault := range s.Faults {
 		text += "\t" + cli.OneLine(fault) + "\n"
 	}
@@ -102,8 +106,10 @@ func newReleaseCommand(env *cli.Env) *cobra.Command {
 down. The tuples stay, and everybody may write them again. The sync can neither write nor
 register until you run "pemba sync resume". This needs the scope "schema", and is audited.
 
-With --relation, the sync only gives up a relation that you have removed from its file, and
-continues with the others. The tuples of that relation stay.`,
+A released sync no longer restricts new schemas, and its max_age no longer makes questions fail.
+
+With --relation, the sync only gives up that relation, and continues with the others. Then apply
+its file without the relation, or take it back with "pemba sync resume". Its tuples stay.`,
 		Example: `  pemba sync release shop
   pemba sync release shop --relation 'team#admin@user'`,
 		Args: cli.ExactArgs(1),
@@ -141,6 +147,7 @@ func newResumeCommand(env *cli.Env) *cobra.Command {
 		Short: "Let a released sync continue",
 		Long: `Make a released sync manage its relations again. Its follower then makes the tuples equal to the
 database, which undoes the changes that were made by hand. So make them in the database first.
+It also takes back the relations that were released one by one, and are still in the sync's file.
 This needs the scope "schema", and is audited.`,
 		Example: "  pemba sync resume shop",
 		Args:    cli.ExactArgs(1),

@@ -1,0 +1,92 @@
+package authz
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/proto/apierr"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// A SyncAge is the age of a sync that has a maximum age.
+type SyncAge struct {
+	Name        string
+	Age, MaxAge time.Duration
+	// Shapes holds the sorted texts of the shapes that the sync manages.
+	Shapes []string
+}
+
+// IsTooOld reports whether the questions that depend on the sync must fail.
+func (s SyncAge) IsTooOld() bool { return s.Age > s.MaxAge }
+
+// hasRelation reports whether the sync manages a shape of a relation.
+func (s SyncAge) hasRelation(typ, relation string) bool {
+	prefix := typ + "#" + relation + "@"
+	i, _ := slices.BinarySearch(s.Shapes, prefix)
+	return i < len(s.Shapes) && strings.HasPrefix(s.Shapes[i], prefix)
+}
+
+// syncAgesIn returns those syncs in v that have a maximum age and are wanted. isWanted gets them without their shapes.
+func (s *Service) syncAgesIn(v store.View, isWanted func(SyncAge) bool) []SyncAge {
+	limits, lines, _ := bytes.Cut(managersOf(v), []byte{'\n'})
+	if len(limits) == 0 {
+		return nil
+	}
+	var ages []SyncAge
+	now := s.now()
+	for limit := range bytes.FieldsSeq(limits) {
+		name, number, _ := bytes.Cut(limit, []byte{'='})
+		maxAge, _ := strconv.ParseInt(string(number), 10, 64) // syncTable.managers has written it.
+		age := SyncAge{Age: time.Duration(now - completeAtIn(v, string(name))).Abs(), MaxAge: time.Duration(maxAge)}
+		if isWanted(age) {
+			age.Name = string(name)
+			ages = append(ages, age)
+		}
+	}
+	if len(ages) == 0 {
+		return nil
+	}
+	shapes := map[string][]string{}
+	for line := range strings.SplitSeq(string(lines), "\n") {
+		shape, name, _ := strings.Cut(line, " ")
+		shapes[name] = append(shapes[name], shape)
+	}
+	for i := range ages {
+		ages[i].Shapes = shapes[ages[i].Name]
+	}
+	return ages
+}
+
+// oldSyncs holds the syncs of a tenant that are older than their maximum age.
+type oldSyncs []SyncAge
+
+// oldSyncs returns the syncs that are too old now, for a question that is answered from v. An earlier revision would
+// know neither the later reports nor a release, so the newest one decides.
+func (tn *Tenant) oldSyncs(v store.View, mode ConsistencyMode) oldSyncs {
+	if fromStream := tn.service.opts.OldSyncs; fromStream != nil {
+		return fromStream()
+	}
+	if mode == Exactly {
+		if newest, err := tn.log.Store().View(tn.name.stored, 0); err == nil {
+			v = newest
+		}
+	}
+	return tn.service.syncAgesIn(v, SyncAge.IsTooOld)
+}
+
+// requireUnused returns an error if, by the schema of g, a permission depends on a relation of one of the syncs.
+func (syncs oldSyncs) requireUnused(g *graph.Graph, typ, permission string) error {
+	for _, s := range syncs {
+		if g.DependsOnAny(typ, permission, s.hasRelation) {
+			return &Error{Reason: apierr.SyncTooOld, Metadata: map[string]string{"sync": s.Name},
+				Message: fmt.Sprintf("%s#%s depends on the sync %q, which is %v old and has a max_age of %v", typ, permission, s.Name, s.Age.Round(time.Second), s.MaxAge),
+				Fix:     fmt.Sprintf(`repair the fault that "pemba sync list" shows; in an emergency, "pemba sync release %s" lifts the limit`, s.Name)}
+		}
+	}
+	return nil
+}

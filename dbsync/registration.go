@@ -1,0 +1,166 @@
+package dbsync
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/dbsync/postgres"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+var errOutdated = errors.New("a query has other columns than those that are registered, or another sync has given up a relation")
+
+// A registration says what a session has agreed with pemba.
+type registration struct {
+	// managed holds the shapes of the definition that the session writes. Rounds ignore the others.
+	managed map[tuple.Shape]bool
+	// conflicts names the sync that manages a shape of the definition instead.
+	conflicts map[tuple.Shape]string
+	// queries holds the columns against which pemba checks new schemas, by the texts of their shapes.
+	queries map[string]client.SyncQuery
+	// lasting has a fault for each shape that is only in the definition, or only in the registration.
+	lasting []Fault
+}
+
+// register binds the sync, registers in pemba, and stores the fence in the database. It needs the lease.
+func (s *session) register(ctx context.Context) error {
+	f := s.follower
+	if err := s.db.Claim(ctx, s.destination, s.comparedShapes()); err != nil {
+		return err
+	}
+	request, err := s.newRequest(ctx)
+	if err != nil {
+		return err
+	}
+	s.fence, err = f.register(ctx, request)
+	if err != nil {
+		return err
+	}
+	if err := s.db.Register(ctx, s.destination, s.fence); err != nil {
+		return err
+	}
+	registered, _, err := f.readSync(ctx)
+	if err != nil {
+		return err
+	}
+	s.queries = map[string]client.SyncQuery{}
+	maps.Copy(s.queries, registered.Queries)
+	for shape, query := range request.Queries {
+		s.queries[shape.String()] = query
+	}
+	s.chooseShapes(registered)
+	maps.DeleteFunc(s.compared, func(shape tuple.Shape, _ bool) bool { return !s.managed[shape] })
+	maps.DeleteFunc(f.badRows, func(b BadRow, _ struct{}) bool { return !s.managed[b.Shape] })
+	return nil
+}
+
+// newRequest sets s.conflicts, and returns a registration of the other shapes.
+func (s *session) newRequest(ctx context.Context) (client.RegisterSyncRequest, error) {
+	request := client.RegisterSyncRequest{Source: s.database, MaxAge: s.file.MaxAge, Queries: map[tuple.Shape]client.SyncQuery{}}
+	snapshot, err := s.db.Snapshot(ctx)
+	if err != nil {
+		return request, err
+	}
+	snapshot.Close()
+	s.conflicts, err = s.readConflicts(ctx)
+	if err != nil {
+		return request, err
+	}
+	for _, relation := range s.file.Relations {
+		for _, shape := range relation.Shapes {
+			if s.conflicts[shape] != "" {
+				continue
+			}
+			request.Shapes = append(request.Shapes, shape)
+			if report := snapshot.Reports[relation.Shape]; report.Err == nil {
+				request.Queries[shape] = client.SyncQuery(report.Columns)
+			}
+		}
+	}
+	if len(request.Shapes) == 0 {
+		return request, errors.New(s.conflictFault(s.file.Relations[0].Shape).Detail)
+	}
+	return request, nil
+}
+
+// readConflicts returns the current value for s.conflicts. A shape that this sync has released is no conflict.
+func (s *session) readConflicts(ctx context.Context) (map[tuple.Shape]string, error) {
+	syncs, _, err := s.follower.client.ListSyncs(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	conflicts := map[tuple.Shape]string{}
+	for _, shape := range s.file.Shapes() {
+		text := shape.String()
+		for _, sync := range syncs {
+			if sync.Fence.Name == s.file.Name && slices.Contains(sync.ReleasedShapes, text) {
+				delete(conflicts, shape)
+				break
+			}
+			if sync.Fence.Name != s.file.Name && !sync.IsReleased && slices.Contains(sync.Shapes, text) {
+				conflicts[shape] = sync.Fence.Name
+			}
+		}
+	}
+	return conflicts, nil
+}
+
+func (s *session) conflictFault(shape tuple.Shape) Fault {
+	return Fault{FaultConflict, fmt.Sprintf(`the sync %q already manages %s; remove it from this file, or run "pemba sync release %[1]s --relation '%[2]s'"`,
+		s.conflicts[shape], shape)}
+}
+
+// chooseShapes sets s.managed and s.lasting from the state of the sync after the registration.
+func (s *session) chooseShapes(registered client.Sync) {
+	s.managed = map[tuple.Shape]bool{}
+	shapes := s.file.Shapes()
+	for _, shape := range shapes {
+		switch {
+		case s.conflicts[shape] != "":
+			s.lasting = append(s.lasting, s.conflictFault(shape))
+		case slices.Contains(registered.ReleasedShapes, shape.String()):
+			s.lasting = append(s.lasting, Fault{FaultReleased, fmt.Sprintf(
+				`%s has been released, and no longer follows the database; apply the file without it, or run "pemba sync resume %s"`, shape, s.file.Name)})
+		default:
+			s.managed[shape] = true
+		}
+	}
+	for _, text := range registered.Shapes {
+		if !slices.ContainsFunc(shapes, func(shape tuple.Shape) bool { return shape.String() == text }) {
+			s.lasting = append(s.lasting, Fault{FaultQuery, fmt.Sprintf(
+				`%s has vanished from the definition; apply the right output of "pemba sync sql", or run "pemba sync release %s --relation '%[1]s'"`, text, s.file.Name)})
+		}
+	}
+}
+
+// managedOf returns those of the shapes that the session writes.
+func (s *session) managedOf(shapes []tuple.Shape) []tuple.Shape {
+	return slices.DeleteFunc(slices.Clone(shapes), func(shape tuple.Shape) bool { return !s.managed[shape] })
+}
+
+// confirmConflicts returns errOutdated if a conflict has ended.
+func (s *session) confirmConflicts(ctx context.Context) error {
+	if len(s.conflicts) == 0 {
+		return nil
+	}
+	conflicts, err := s.readConflicts(ctx)
+	if err == nil && !maps.Equal(conflicts, s.conflicts) {
+		return errOutdated
+	}
+	return err
+}
+
+// confirmColumns returns errOutdated unless pemba knows the columns of some shapes. It may not if their query failed
+// at the registration, or reads a view that has changed.
+func (s *session) confirmColumns(shapes []tuple.Shape, columns postgres.Columns) error {
+	for _, shape := range shapes {
+		if known, isKnown := s.queries[shape.String()]; !isKnown || known != client.SyncQuery(columns) {
+			return errOutdated
+		}
+	}
+	return nil
+}

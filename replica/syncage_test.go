@@ -1,0 +1,45 @@
+package replica
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func TestReplica_StopsAnsweringForASyncThatIsTooOld(t *testing.T) {
+	w := newWorld(t, "document:a#viewer@user:ann")
+	shapes := []tuple.Shape{{Type: "document", Relation: "banned", SubjectType: "user"}}
+	fence := harness.Must(w.RegisterSync(within(t), client.RegisterSyncRequest{Name: "shop", Shapes: shapes, MaxAge: time.Hour}))
+	r := w.open(Config{})
+	isRefused := func(question string) bool {
+		_, err := r.Check(within(t), ask(t, question, client.Consistency{}))
+		e, ok := errors.AsType[*client.Error](err)
+		return ok && e.Reason == client.ReasonSyncTooOld
+	}
+	const view = "document:a#view@user:ann"
+	if isRefused(view) {
+		t.Error("got a refusal while the sync is current, want an answer")
+	}
+	harness.NoError(t, w.ReportSync(within(t), client.SyncReport{Fence: fence, CompleteAt: time.Now().Add(-2 * time.Hour)}))
+	harness.Eventually(t, "the refusal", func() bool { return isRefused(view) })
+	if isRefused("document:a#viewer@user:ann") {
+		t.Error("got a refusal for a relation that does not depend on the sync, want an answer")
+	}
+	harness.NoError(t, w.ReleaseSync(within(t), "", "shop"))
+	if isRefused(view) {
+		t.Error("got a refusal after the release, want an answer")
+	}
+}
+
+func TestDataset_AgesSyncsBetweenPings(t *testing.T) {
+	var d dataset
+	syncs := []client.ReplicatedSync{{Name: "old", Age: time.Minute, MaxAge: time.Hour}, {Name: "young", MaxAge: 2 * time.Hour}}
+	d.fresh.Store(&freshness{pingSentAt: time.Now().Add(-time.Hour + time.Second), syncs: syncs})
+	if got := d.oldSyncs(); len(got) != 1 || got[0].Name != "old" {
+		t.Errorf("got %v, want only the old sync", got)
+	}
+}
