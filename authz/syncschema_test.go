@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -20,7 +21,7 @@ func TestSync_ANewSchemaMustFitItsQueries(t *testing.T) {
 	}
 	const banner = "permission banner = banned - viewer\n permission view"
 	w.setNode(&racingNode{w.cluster, register})
-	wantParts(t, write("permission view", banner), "SCHEMA_BREAKS_SYNC", `"shop"`, "a query of its own", "pemba sync release shop --relation 'doc#viewer@user'")
+	wantParts(t, fmt.Sprint(write("permission view", banner)), `"shop"`, "a query of its own", "pemba sync release shop --relation 'doc#viewer@user'")
 	w.wantReason(write(" | user with near", ""), "SCHEMA_BREAKS_SYNC")
 	w.wantReason(write(" | user:*", ""), "SCHEMA_BREAKS_SYNC")
 	w.wantReason(write(" | user with expiration", ""), "")

@@ -103,7 +103,7 @@ func (s *shop) follow(config FollowerConfig) (f *Follower, stop func()) {
 		cancel()
 		running.Wait()
 		// On a busy machine, the follower may not have had the time to give up its lease.
-		s.exec("UPDATE pemba_shop.lease SET holder = NULL")
+		s.exec("UPDATE pemba_" + s.file.Name + ".lease SET holder = NULL")
 	}
 	s.t.Cleanup(stop)
 	harness.Eventually(s.t, "the first round", func() bool { return f.Status().Rounds > 0 })

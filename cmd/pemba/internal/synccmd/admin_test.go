@@ -46,7 +46,7 @@ func TestAdmin_ServesTheStatusAsMetrics(t *testing.T) {
 func TestAdmin_ServesTheMetricsThatAlertsAndDocsName(t *testing.T) {
 	served := get(dbsync.Status{}, "/metrics").Body.String()
 	ofNodes := harness.ReadFile(t, "../../../../docs/reference/metrics.md")
-	for _, file := range []string{"deploy/prometheus/pemba.rules.yml", "docs/operate/runbook.md", "docs/guides/sync.md"} {
+	for _, file := range []string{"deploy/prometheus/pemba.rules.yml", "docs/operate/runbook.md", "docs/operate/sync.md"} {
 		text := harness.ReadFile(t, "../../../../"+file)
 		for _, name := range regexp.MustCompile(`\bpemba_sync_\w+`).FindAllString(text, -1) {
 			if !strings.Contains(served, "# TYPE "+name+" ") && !strings.Contains(ofNodes, "`"+name+"`") {
