@@ -39,7 +39,7 @@ its pods changes, Kubernetes first stops the pod with the highest number, even i
 one is down. So the command asks the admin ports of the others whether they are ready.
 If one is not, it prints how to complete the change safely, and the exit status is 1.`,
 		Example: `  pemba cluster rollout-check --namespace authz --statefulset pemba \
-      --domain pemba-voters.authz.svc.cluster.local --from 3/1f0c --to 3/9a4e`,
+      --domain pemba-voters.authz.svc.cluster.local --old-state 3/1f0c --new-state 3/9a4e`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error { return r.check(cmd.Context(), stdio.Out) },
 	}
@@ -47,8 +47,8 @@ If one is not, it prints how to complete the change safely, and the exit status 
 	f.StringVar(&r.namespace, "namespace", "default", "`namespace` of the StatefulSet")
 	f.StringVar(&r.statefulSet, "statefulset", "pemba", "`name` of the StatefulSet of the voters")
 	f.StringVar(&r.domain, "domain", "pemba-voters", "DNS `name` of its headless Service")
-	f.StringVar(&r.from, "from", "", "its `REPLICAS/CHECKSUM` before the change; anything else means that it does not exist yet")
-	f.StringVar(&r.to, "to", "", "its `REPLICAS/CHECKSUM` after the change, with a checksum of the pods' template")
+	f.StringVar(&r.from, "old-state", "", "its `REPLICAS/CHECKSUM` before the change; anything else means that it does not exist yet")
+	f.StringVar(&r.to, "new-state", "", "its `REPLICAS/CHECKSUM` after the change, with a checksum of the pods' template")
 	f.DurationVar(&r.timeout, "timeout", 30*time.Second, "how long to wait for voters that are not ready")
 	return cmd
 }
@@ -64,7 +64,7 @@ func parseRolloutState(text string) (replicas int, checksum string, ok bool) {
 func (r *rollout) check(ctx context.Context, out io.Writer) error {
 	after, newSum, ok := parseRolloutState(r.to)
 	if !ok {
-		return errors.New("--to: expected REPLICAS/CHECKSUM")
+		return errors.New("--new-state: expected REPLICAS/CHECKSUM")
 	}
 	before, oldSum, exists := parseRolloutState(r.from)
 	if !exists || oldSum == newSum {

@@ -44,8 +44,8 @@ spec:
             - --namespace={{ .Release.Namespace }}
             - --statefulset={{ $name }}
             - --domain={{ include "pemba.voters" . }}
-            - --from=$(ROLLOUT)
-            - --to={{ $state }}
+            - --old-state=$(ROLLOUT)
+            - --new-state={{ $state }}
           env:
             - name: ROLLOUT
               valueFrom:
