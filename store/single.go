@@ -125,8 +125,7 @@ func (g *generation) singleSince(single SingleRelations, since uint64) (violatio
 	g.scanCredit -= max(excess, 0)
 	g.steps += int(g.versions.len() - old)
 	newest := View{g: g, rev: newestRevision, limit: g.versions.len()}
-	// A scan that never pauses has no error.
-	for t := range newest.inSingle(single, old, pace.Never) {
+	for t := range newest.inSingle(single, old, pace.Never) { //nolint:errcheck // a scan that never pauses has no error
 		isAllowed := FitsSingle(t)
 		filter := rowFilter(t)
 		own := g.newestOf(t)
