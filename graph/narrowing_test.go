@@ -96,6 +96,8 @@ func TestNarrowing_WideGroups(t *testing.T) {
 		"group:t0#member@user:ann\nshift:t0#member@user:bob\nteam:t0#direct@user:cid\nshift:t0#member@user:eve\n"+
 			"doc:group#viewer@group:all#member\ndoc:shift#viewer@shift:all#member\ndoc:team#viewer@team:all#member\n"+
 			"doc:shift#approved@user:bob\ndoc:shift#approved@user:many\ndoc:shift#banned@shift:out#member\nshift:b0#member@user:eve\n"+
+			// For this user, the first search is the one on the right side of the exclusion.
+			"doc:shift#viewer@user:mal\nshift:b0#member@user:mal\n"+
 			repeated(n, "group:all#member@group:t%#member\nshift:all#member@shift:t%#member\nteam:all#direct@team:t%#member")+
 			repeated(n, "shift:out#member@shift:b%#member\ndoc:old#viewer@shift:t%#member[expiration:2020-01-01T00:00:00Z]")+
 			repeated(maxGroups+1, "group:g%#member@user:many\ngroup:g%#member@user:ann"))
@@ -103,7 +105,7 @@ func TestNarrowing_WideGroups(t *testing.T) {
 		"doc:group#view@user:many": Denied, "doc:group#view@user:ann": Allowed,
 		"doc:shift#view@user:ann": Denied, "doc:shift#view@user:bob": Allowed,
 		"doc:team#view@user:ann": Denied, "doc:team#view@user:cid": Allowed,
-		"doc:shift#read@user:bob": Allowed, "doc:shift#read@user:eve": Denied,
+		"doc:shift#read@user:bob": Allowed, "doc:shift#read@user:eve": Denied, "doc:shift#read@user:mal": Denied,
 		"doc:shift#sign@user:bob": Allowed, "doc:shift#sign@user:many": Denied,
 		"doc:old#view@user:bob": Denied, "doc:old#read@user:bob": Denied,
 		"doc:shift#view@shift:t1#member": Allowed, "doc:shift#view@shift:b1#member": Denied,
