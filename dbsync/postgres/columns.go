@@ -102,7 +102,8 @@ func (v *verifier) requireCompared(ctx context.Context, t trigger, filter column
 	for _, row := range rows {
 		switch name := row[0]; {
 		case name == "":
-			return setupErrorf("the query reads whole rows or hidden columns of %s, but the trigger compares only some columns; %s", t.table, applyAgain)
+			return setupErrorf("the query reads whole rows or hidden columns of %s, but the trigger compares only some columns; "+
+				"write each column as TABLE.COLUMN, or %s", t.table, applyAgain)
 		case !slices.Contains(filter.columns, name):
 			return setupErrorf("the query reads the column %s of %s, which the trigger does not compare; %s", name, t.table, applyAgain)
 		}

@@ -5,6 +5,7 @@ package postgres_test
 import (
 	"testing"
 
+	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 )
@@ -46,6 +47,24 @@ func TestTriggers_AreDoubtedIfTheQueryReadsAnotherColumn(t *testing.T) {
 		f.app("UPDATE accounts SET note = concat(note, 'x')")
 		f.wantMarks(c.condition, "@ann")
 	}
+}
+
+// An update that the old function has skipped would otherwise commit after the follower's comparison, and never reach pemba.
+func TestInstallSQL_WaitsForOpenWritesOnlyIfTheComparedColumnsChange(t *testing.T) {
+	const query, tables = "SELECT team AS object, id AS subject FROM accounts", "accounts: {subject: id}"
+	d := pgtest.Shared(t).NewDatabase(t)
+	d.Exec(t, accountTables+"; GRANT UPDATE ON part TO PUBLIC")
+	install := func(query string) error {
+		_, err := pgtest.TryQuery(t.Context(), d.OwnerURL, "SET lock_timeout = '200ms';"+postgres.InstallSQL(parse(t, fileOf(query, tables)), d.FollowerRole))
+		return err
+	}
+	installSync(t, d, parse(t, fileOf(query, tables)))
+	app := pgtest.Connect(t, d.AppURL)
+	harness.Must(app.Exec(t.Context(), "BEGIN; UPDATE part SET note = 'suspended'"))
+	harness.NoError(t, install(query))
+	wantErrorText(t, "with another column", install(query+" WHERE note IS NULL"), "lock timeout")
+	harness.Must(app.Exec(t.Context(), "COMMIT"))
+	installSync(t, d, parse(t, fileOf(query+" WHERE note IS NULL", tables)))
 }
 
 func TestTriggers_SurviveMigrationsOfAComparedColumn(t *testing.T) {

@@ -17,6 +17,7 @@ DECLARE
   probe refcursor;
   read_columns text[];
   unchanged text;
+  code text;
 BEGIN
   PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
   IF NOT EXISTS (SELECT FROM pg_roles WHERE rolname = follower) THEN
@@ -116,8 +117,13 @@ BEGIN
     SELECT CASE WHEN bool_or(quoted IS NULL) THEN 'false' ELSE format('record_image_eq(ROW(%s), ROW(%s))',
       string_agg('NEW.' || quoted, ', ' ORDER BY quoted), string_agg('OLD.' || quoted, ', ' ORDER BY quoted)) END
     INTO unchanged FROM (SELECT DISTINCT '"' || replace(name, '"', '""') || '"' FROM unnest(read_columns) AS name) AS names(quoted);
+    code := overlay(functions[i] PLACING unchanged FROM strpos(functions[i], 'UNCHANGED') FOR length('UNCHANGED'));
+    -- An open transaction may have made an update that only the new code would mark. It must end before the follower compares the table.
+    IF EXISTS (SELECT FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace WHERE nspname = home AND proname = triggers[i] AND prosrc <> code) THEN
+      EXECUTE format('LOCK %s IN SHARE ROW EXCLUSIVE MODE', tables[i]);
+    END IF;
     EXECUTE format('CREATE OR REPLACE FUNCTION %I.%I() RETURNS trigger LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS %L',
-      home, triggers[i], overlay(functions[i] PLACING unchanged FROM strpos(functions[i], 'UNCHANGED') FOR length('UNCHANGED')));
+      home, triggers[i], code);
   END LOOP;
 
   -- Remove the triggers that only earlier versions of the file needed.
