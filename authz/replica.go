@@ -214,15 +214,18 @@ func (rs *ReplicaStream) Close() {
 // with each call. If the node's clock may be wrong, the stream ends instead, because the replica would take its time.
 func (rs *ReplicaStream) Ping(ctx context.Context, n uint64) {
 	node := rs.tenant.log.Source
-	// Read the age before the revision, so that the revision is at least as new as the age says.
+	// Read the ages before the revision, so that the revision is at least as new as they say.
 	p := &replicaPing{number: n, age: node.LastContact()}
-	p.revision = node.Store().Revision()
-	now, err := rs.tenant.log.readClock(ctx)
-	p.time, p.err = now.Time(), err
 	if v, err := node.Store().View(rs.tenant.name.stored, 0); err == nil {
 		p.syncs = rs.tenant.service.syncAgesIn(v, func(SyncAge) bool { return true })
-	} else if p.err == nil {
+	} else {
 		p.err = rs.tenant.watchError(err)
+	}
+	p.revision = node.Store().Revision()
+	now, err := rs.tenant.log.readClock(ctx)
+	p.time = now.Time()
+	if err != nil {
+		p.err = err
 	}
 	rs.ping.Store(p)
 	select {
