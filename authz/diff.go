@@ -147,7 +147,7 @@ func (s Schemas) refusal(ctx context.Context, v store.View, r *DiffSchemaRequest
 	if err != nil {
 		return nil, err
 	}
-	err = tn.log.previewLimit(&store.Command{Tenant: v.Tenant(), Records: records, CompiledSize: next.graph.Size()})
+	err = tn.log.previewLimit(ctx, &store.Command{Tenant: v.Tenant(), Records: records, CompiledSize: next.graph.Size()})
 	if errors.As(err, &refusal) {
 		return refusal, nil
 	}

@@ -232,7 +232,7 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 func (i *Import) commandOf(ctx context.Context, b *importBatch) (store.Command, error) {
 	c, err := i.tenant.writeCommand(ctx, i.by, WriteRequest{Updates: b.updates, AllowOlderModels: i.allowOlderModels})
 	if err == nil {
-		err = i.tenant.log.addLimit(&c)
+		err = i.tenant.log.addLimit(ctx, &c)
 	}
 	return c, err
 }

@@ -226,6 +226,9 @@ const (
 	NoTuple
 )
 
+// MaxRequirements limits the requirements of one write.
+const MaxRequirements = store.MaxPreconditions
+
 // A Requirement is a condition for a write to take effect.
 type Requirement struct {
 	Kind   RequirementKind
@@ -258,8 +261,10 @@ type ReservedWrite struct {
 	// bytes, or 0 if it has none.
 	Organization string
 	Limit        int64
-	// Revokes declares that the write only takes access away. It may then use the reserves.
+	// Revokes says that the write only takes access away. It may then use the reserves.
 	Revokes bool
+	// IsPrepaid lets the write pass the limit and the share of its organization. See store.Command.IsPrepaid.
+	IsPrepaid bool
 	// IsMaintenance exempts the write from all limits on memory. Set it only for the server's own
 	// writes that remove data, or that callers cannot repeat at will.
 	IsMaintenance bool
@@ -347,7 +352,7 @@ func (rt *ReservedTenant) commandOf(ctx context.Context, by Caller, w *ReservedW
 	c = store.Command{
 		Kind: store.KindWrite, Tenant: rt.tenant.name.stored, Incarnation: v.view.Incarnation(),
 		Actor: by.Name, Address: by.Address, Updates: w.Updates, Records: w.Records, Counts: w.Counts, Event: w.Event,
-		Organization: w.Organization, Limit: w.Limit, Revokes: w.Revokes, IsExempt: w.IsMaintenance,
+		Organization: w.Organization, Limit: w.Limit, Revokes: w.Revokes, IsPrepaid: w.IsPrepaid, IsExempt: w.IsMaintenance,
 	}
 	source, rev, hasSchema := v.view.Record(store.SchemaRecord)
 	c.SchemaRevision = rev

@@ -99,7 +99,7 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 			}
 			records = append(records, first)
 		}
-		if err := tn.log.previewLimit(&store.Command{Tenant: tn.name.stored, Records: records, CompiledSize: size}); err != nil {
+		if err := tn.log.previewLimit(ctx, &store.Command{Tenant: tn.name.stored, Records: records, CompiledSize: size}); err != nil {
 			return err
 		}
 	}

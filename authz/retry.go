@@ -5,12 +5,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -25,22 +27,60 @@ const (
 
 // replicate proposes c and returns its outcome. With l.retries, it repeats a write whose outcome
 // is unknown.
+//
+// If there is no room for c, the latest data may still show its outcome: an earlier attempt has succeeded, or c would
+// take access away and that access is gone. The outcome then has no log entry. A removal of stored things is refused
+// only while other commands are in its way, so replicate repeats it.
 func (l *openLog) replicate(ctx context.Context, c store.Command) (store.Outcome, error) {
+	var giveUp time.Time
+	for isFirst := true; ; isFirst = false {
+		out, err := l.attempt(ctx, c)
+		isFull := errors.Is(err, commitlog.ErrStoreFull)
+		if !isFull && !errors.Is(err, commitlog.ErrDiskFull) || c.Kind != store.KindWrite || c.RequestID == "" && !c.OnlyRevokes() {
+			return out, err
+		}
+		if err := l.readIndex(ctx); err != nil {
+			return store.Outcome{}, err
+		}
+		if earlier, ok := l.earlierOutcome(&c); ok {
+			return earlier, nil
+		}
+		switch effect, known := l.effectOf(c); {
+		case effect == admission.Nothing:
+			return known, nil
+		case effect != admission.Grants && isFirst:
+			// The data that the refusal rests on may have been older.
+			giveUp = time.Now().Add(maxRetryTime)
+		case effect != admission.Removes || !isFull || time.Now().After(giveUp):
+			return out, err
+		case sleep(ctx, rand.N(retryPause)) != nil: // at random, so that the same commands do not meet again
+			return out, err
+		}
+	}
+}
+
+// effectOf returns the effect of c on this node's data. If that is admission.Nothing, it also returns the outcome.
+func (l *openLog) effectOf(c store.Command) (admission.Effect, store.Outcome) {
+	c.Time = l.requestTime().UnixNano()
+	c.ForgetsRequests = true
+	effect, preview := admission.EffectOf(l.Store(), &c)
+	if l.Store().IsDropped() {
+		// The node is loading a snapshot, so the preview may have missed the tenant.
+		return admission.Grants, store.Outcome{}
+	}
+	out := preview.Outcome
+	if out.Code == store.OK && !out.Replayed {
+		out.Counts.Unchanged = len(c.Updates)
+	}
+	return effect, out
+}
+
+// attempt proposes c. With l.retries, it repeats a write whose outcome is unknown.
+func (l *openLog) attempt(ctx context.Context, c store.Command) (store.Outcome, error) {
 	if l.retries && c.Kind == store.KindWrite && c.RequestID == "" {
 		return l.replicateWithRetries(ctx, c)
 	}
-	out, err := l.replicateOnce(ctx, c)
-	if c.RequestID == "" || !errors.Is(err, commitlog.ErrStoreFull) {
-		return out, err
-	}
-	// The refusal would be wrong if an earlier attempt has succeeded.
-	if err := l.readIndex(ctx); err != nil {
-		return store.Outcome{}, err
-	}
-	if earlier, ok := l.earlierOutcome(&c); ok {
-		return earlier, nil
-	}
-	return out, err
+	return l.replicateOnce(ctx, c)
 }
 
 // replicateWithRetries gives c a request ID, and proposes it until its outcome is known.

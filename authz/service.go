@@ -93,7 +93,9 @@ type Service struct {
 	compiler  compiler
 	trail     auditTrail
 	// creating has one place for each owner, and is held by the creations of tenants that Rights.MaxTenants limits.
-	creating    work.Budget
+	creating work.Budget
+	// deleting has one place for each tenant, and is held by its deletion.
+	deleting    work.Budget
 	replicas    replicas
 	foreign     foreignTokens
 	pausedWalks pausedWalks
@@ -133,6 +135,7 @@ func newService(own commitlog.Source, checker *check.Checker, opts Options) *Ser
 	s := &Service{
 		checker:      checker,
 		creating:     work.Budget{Limit: 1},
+		deleting:     work.Budget{Limit: 1},
 		opts:         opts,
 		checks:       new(checkCounts),
 		scheduler:    work.NewScheduler(runtime.GOMAXPROCS(0)),

@@ -216,21 +216,17 @@ func (s Stores) Delete(ctx context.Context, by Caller, id string) error {
 	if err != nil {
 		return err
 	}
-	if err := s.service.own.catchUp(ctx); err != nil {
+	found, end, err := s.service.beginDeletion(ctx, []string{name.stored})
+	if err != nil {
 		return err
 	}
-	found, err := s.service.opts.Directory.Describe(ctx, []string{name.stored})
-	switch {
-	case err != nil:
-		return nodeError(err)
-	case s.service.own.Store().IsDropped():
-		// The node is loading a snapshot, so the record of the store may have been missing.
-		return notReady()
-	case len(found) == 0 || found[0].StoreRecord == nil:
+	defer end()
+	if found[name.stored].StoreRecord == nil {
 		return s.service.own.unknownTenant(name)
 	}
 	return s.log().proposeRepeatable(ctx, store.Command{
-		Kind: store.KindDeleteTenant, Tenant: name.stored, Incarnation: found[0].Incarnation, Actor: by.Name, Address: by.Address, Reason: by.Reason,
+		Kind: store.KindDeleteTenant, Tenant: name.stored, Incarnation: found[name.stored].Incarnation,
+		Actor: by.Name, Address: by.Address, Reason: by.Reason,
 	}, store.CodeTenantUnknown, store.CodeTenantIncarnation)
 }
 

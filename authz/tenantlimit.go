@@ -121,7 +121,7 @@ func (l *openLog) tenantSize(tenant string) int64 {
 
 // addLimit puts the limit of c's tenant into c, and the size of its compiled schemas unless c brings a new one.
 // While the node cannot read the limits, it fails, unless c only takes access away or only deletes.
-func (l *openLog) addLimit(c *store.Command) error {
+func (l *openLog) addLimit(ctx context.Context, c *store.Command) error {
 	name := tenantname.Name(c.Tenant)
 	if name.BelongsToServer() {
 		return nil
@@ -134,6 +134,9 @@ func (l *openLog) addLimit(c *store.Command) error {
 		return nil
 	}
 	c.Limit = limit.MaxSize
+	if rights := RightsOf(ctx); rights != nil {
+		c.MaxTenants = rights.MaxTenants
+	}
 	v, err := l.Store().View(c.Tenant, 0)
 	if err != nil {
 		// The tenant does not exist yet, or the command will fail.
@@ -149,8 +152,8 @@ func (l *openLog) addLimit(c *store.Command) error {
 }
 
 // previewLimit returns the error with which the limit of its tenant would refuse c.
-func (l *openLog) previewLimit(c *store.Command) error {
-	if err := l.addLimit(c); err != nil {
+func (l *openLog) previewLimit(ctx context.Context, c *store.Command) error {
+	if err := l.addLimit(ctx, c); err != nil {
 		return err
 	}
 	if err := admission.RequireWithinLimit(l.Store(), c); err != nil {

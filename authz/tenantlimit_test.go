@@ -129,15 +129,14 @@ func TestTenantLimit_NeverRefusesTheDeletionOfStoredTuples(t *testing.T) {
 		_, err := w.open().Write(t.Context(), ann, WriteRequest{RequestID: w.own.newRequestID(), Updates: updates(t, Delete, text)})
 		return err
 	}
-	var err error
+	// Deletions of absent tuples use up the allowance, and then succeed without an entry in the log.
 	for _, absent := range []string{strings.Repeat("x", 1000), "x"} {
-		err = nil
-		for i := 0; err == nil && i < 1000; i++ {
-			err = remove("doc:" + absent + "#viewer@user:" + absent)
+		for i, before := 0, uint64(0); before != w.own.Store().Revision(); i++ {
+			before = w.own.Store().Revision()
+			if err := remove("doc:" + absent + "#viewer@user:" + absent); err != nil || i == 1000 {
+				t.Fatalf("deletion %d of an absent tuple: got %v, want success, and an end of its entries", i, err)
+			}
 		}
-	}
-	if !hasReason(err, "TENANT_FULL") {
-		t.Fatalf("deletions of absent tuples: got %v, want TENANT_FULL", err)
 	}
 	r := WriteRequest{RequestID: w.own.newRequestID(), Updates: updates(t, Delete, "doc:a#viewer@user:ann")}
 	first, err := w.open().Write(t.Context(), ann, r)
@@ -271,5 +270,21 @@ func TestWatch_SleepsThroughOtherTenants(t *testing.T) {
 	}
 	if r, err := watch.Next(t.Context(), DefaultMaxStaleness); err != nil || !r.Schema || r.Token != token {
 		t.Errorf("%+v, %v", r, err)
+	}
+}
+
+// The deletion of a tenant passes every allowance.
+func TestDeleteTenant_ReachesTheLogOnlyIfTheTenantExists(t *testing.T) {
+	w := newWorld(t)
+	limited := WithRights(t.Context(), &Rights{Scopes: AllScopes, Tenants: []string{"shop-*"}})
+	before := w.own.Store().Revision()
+	const rounds = 20
+	for range rounds {
+		w.wantReason(w.DeleteTenant(limited, ann, "shop-absent"), "UNKNOWN_TENANT")
+		w.wantReason(w.DeleteTenant(limited, ann, DefaultTenant), "UNKNOWN_TENANT")
+	}
+	// The node may write an entry of its own in the meantime.
+	if got := w.own.Store().Revision() - before; got >= rounds {
+		t.Errorf("got %d entries in the log, want none", got)
 	}
 }

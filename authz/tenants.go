@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/tenantname"
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -64,13 +65,45 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 	if err != nil {
 		return err
 	}
-	for _, tenant := range []string{resolved.stored, tenantname.Name(resolved.stored).Restoring()} {
+	names := []string{resolved.stored, tenantname.Name(resolved.stored).Restoring()}
+	found, end, err := s.beginDeletion(ctx, names)
+	if err != nil {
+		return err
+	}
+	defer end()
+	for _, tenant := range names {
+		if _, exists := found[tenant]; !exists {
+			continue
+		}
 		_, err := s.own.propose(ctx, store.Command{Kind: store.KindDeleteTenant, Tenant: tenant, Actor: by.Name, Address: by.Address, Reason: by.Reason})
 		if !hasReason(err, apierr.UnknownTenant) {
 			return err
 		}
 	}
 	return unknownTenant(resolved.shown)
+}
+
+// beginDeletion returns those of the named tenants that exist. Other deletions of the first one on this node wait until
+// end is called. A deletion passes every allowance, so it must not reach the log unless it deletes something.
+func (s *Service) beginDeletion(ctx context.Context, names []string) (found map[string]commitlog.Tenant, end func(), err error) {
+	end = func() {}
+	if names[0] != noTenant { // all callers share that name
+		if end, err = s.deleting.Acquire(ctx, work.Tenant(names[0])); err != nil {
+			return nil, nil, contextError(err)
+		}
+	}
+	if err = s.own.catchUp(ctx); err == nil {
+		found, err = s.describeTenants(ctx, names)
+	}
+	if err == nil && s.own.Store().IsDropped() {
+		// The node is loading a snapshot, so tenants or their records may have been missing.
+		err = notReady()
+	}
+	if err != nil {
+		end()
+		return nil, nil, err
+	}
+	return found, end, nil
 }
 
 // Load writes the first schema of the tenant together with its constraints and tuples, in one

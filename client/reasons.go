@@ -745,7 +745,7 @@ const (
 	// tokens of the account in this hour. Try again later.
 	ReasonTooManyRevocations Reason = "TOO_MANY_REVOCATIONS"
 	// ReasonTooManySignIns has the code RESOURCE_EXHAUSTED. There are too many sign-ins from this
-	// address. Try again in a few seconds.
+	// address, or of this user in this hour. Try again later.
 	ReasonTooManySignIns Reason = "TOO_MANY_SIGN_INS"
 )
 

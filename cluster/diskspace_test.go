@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -244,7 +245,7 @@ func TestDiskSpace_FollowerCatchesUpAtOnce(t *testing.T) {
 	}
 }
 
-// Deleting tuples that do not exist takes no memory, but fills the log.
+// Rewriting a small record takes little memory, but fills the log.
 func TestDiskSpace_OneOwnerCannotUseUpTheReserve(t *testing.T) {
 	for _, low := range []string{"all nodes", "the followers"} {
 		labTest(t, func(t *testing.T, l *lab) {
@@ -252,7 +253,8 @@ func TestDiskSpace_OneOwnerCannotUseUpTheReserve(t *testing.T) {
 			leader := l.leaderOf(t, ids...)
 			follower := l.nodes[followers(leader, ids)[0]].Node
 			propose(t, follower, store.Command{Kind: store.KindCreateTenant, Tenant: "hog"})
-			flood := store.Command{Kind: store.KindWrite, Tenant: "hog", Records: []store.RecordUpdate{{Key: "k", Delete: true}}, Event: make([]byte, 60<<10)}
+			propose(t, follower, write(1))
+			flood := store.Command{Kind: store.KindWrite, Tenant: "hog", Records: []store.RecordUpdate{{Key: "k"}}, Revokes: true, Event: make([]byte, 60<<10)}
 			for _, c := range []struct{ free, want int64 }{{60 << 20, 15 << 19}, {40 << 20, 0}} {
 				for _, id := range ids {
 					if id != leader || low == "all nodes" {
@@ -264,6 +266,7 @@ func TestDiskSpace_OneOwnerCannotUseUpTheReserve(t *testing.T) {
 				_, err := follower.Propose(t.Context(), flood)
 				for ; err == nil && written <= c.want; _, err = follower.Propose(t.Context(), flood) {
 					written += int64(len(flood.Event))
+					flood.Records[0].Value = fmt.Append(nil, written)
 				}
 				if !errors.Is(err, ErrDiskFull) || written > c.want || written < c.want*9/10 {
 					t.Errorf("%s with %d bytes free: got %v after %d bytes, want ErrDiskFull after about %d", low, c.free, err, written, c.want)

@@ -157,12 +157,15 @@ func TestMemory_HasAReserveForRevocations(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}
 		ids := l.startThree(t, used.limited)
-		ban := write(1)
-		ban.Revokes = true
+		bans := 0
 		for percent, want := range map[int64]error{66: nil, 82: ErrStoreFull} {
 			used[ids[0]].Store(percent)
 			<-time.After(3 * memoryInterval)
 			for _, id := range ids {
+				// The same ban again would change nothing, and get no reserve.
+				bans++
+				ban := write(bans)
+				ban.Revokes = true
 				if _, err := l.nodes[id].Propose(t.Context(), ban); !errors.Is(err, want) {
 					t.Errorf("at %d %% through %s: %v", percent, id, err)
 				}

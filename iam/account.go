@@ -198,7 +198,6 @@ func (s *Service) setSuspended(ctx context.Context, call *Call, id string, suspe
 			return err
 		}
 		a.Suspended = suspend
-		c.write.Revokes = suspend
 		c.putAccount(a)
 		c.op.Resource = a.resource()
 		c.op.Account = a

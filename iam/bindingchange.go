@@ -96,8 +96,6 @@ type bindingsChange struct {
 	before, expired map[Binding]int64
 	// count is the number of bindings after the edits made so far.
 	count int
-	// adds is true if the change adds at least one binding.
-	adds bool
 	// changesTemporary is true if the change sets an expiry or removes a binding that has one.
 	changesTemporary bool
 	// removed lists the bindings that the change removes.
@@ -251,7 +249,6 @@ func (b *bindingsChange) add(binding Binding) error {
 		return err
 	}
 	b.c.add(BindingAt{b.resource, binding}.tuple())
-	b.adds = true
 	delete(b.expired, binding.key())
 	old, exists := b.before[binding.key()]
 	if !exists {
@@ -308,7 +305,6 @@ func (b *bindingsChange) remove(binding Binding) error {
 
 // finish checks the limit on the number of bindings, and that the resource keeps an owner.
 func (b *bindingsChange) finish() error {
-	b.c.write.Revokes = !b.adds
 	// Concurrent updates can leave a resource over the limit, so reject only changes that
 	// increase the number.
 	if b.count > MaxBindings && b.count > len(b.before) {

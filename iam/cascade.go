@@ -126,7 +126,6 @@ func (w *cascade) removeAll(r Resource, who Subject) bool {
 // References that concurrent changes add are removed by maintenance an hour or two later.
 // Until then they grant nothing, because their target does not exist.
 func (c *change) removeReferences(r Resource, who Subject) error {
-	c.write.Revokes = true
 	if r != (Resource{}) {
 		if err := c.recordAncestors(r); err != nil {
 			return err

@@ -73,7 +73,7 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 			return nil, err
 		}
 		c.setEvent(e)
-		c.op.Token, commitErr = c.commit(c.auditCaller())
+		c.op.Token, commitErr = c.commitOperation()
 		if commitErr == nil {
 			call.Seen = c.op.Token
 			return c.op, nil

@@ -123,7 +123,6 @@ func (s *Service) DeleteRole(ctx context.Context, call *Call, id string) (*Opera
 			return err
 		}
 		c.dropRole(r)
-		c.write.Revokes = true
 		c.op.Resource = r.resource()
 		c.op.Parent = organization
 		c.op.Above = []Resource{organization}
@@ -245,7 +244,6 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 	for _, p := range added {
 		c.add(grantsTuple(r.ID, p))
 	}
-	c.write.Revokes = len(added) == 0
 	if len(added) > 0 {
 		c.write.Counts = append(c.write.Counts, authz.Count{Record: roleEditsKey, Add: 1})
 	}

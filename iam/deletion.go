@@ -58,7 +58,6 @@ func (c *change) saveJob(d *deletion) {
 // deleteLater schedules the deletion of the container r, and stores its record with the new status.
 // deleteAfter is in Unix nanoseconds, and 0 selects the default delay.
 func (c *change) deleteLater(r Resource, record container, deleteAfter int64) error {
-	c.write.Revokes = true
 	switch now := c.view.Time; {
 	case deleteAfter == 0:
 		deleteAfter = now + int64(defaultDeleteDelay)

@@ -247,7 +247,6 @@ func (s *Service) DeleteFederation(ctx context.Context, call *Call, id string) (
 		if err := c.authorizeUserRemoval(f.OrganizationID, func(u *User) bool { return u.FederationID == id }); err != nil {
 			return err
 		}
-		c.write.Revokes = true
 		f.Deleting = true
 		c.put(federationKey(id), f)
 		c.saveJob(&deletion{Resource: f.resource(), Subject: f.users(), Operations: []string{c.op.ID}})

@@ -203,7 +203,6 @@ func (s *Service) DeleteFederationUsers(ctx context.Context, call *Call, federat
 			if err := c.authorizeUserRemoval(f.OrganizationID, isOneOf(users)); err != nil {
 				return err
 			}
-			c.write.Revokes = true
 			w := newCascade(c)
 			for _, u := range users {
 				if err := w.deleteUser(u.ID); err != nil {
@@ -227,7 +226,6 @@ func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federa
 			if err := c.authorizeUserRemoval(f.OrganizationID, isOneOf(users)); err != nil {
 				return err
 			}
-			c.write.Revokes = true
 			c.op.Reason = reason
 			for _, u := range users {
 				c.put(disabledKey(u.ID), disabledRecord{Suspended: true})

@@ -254,7 +254,6 @@ func (s *Service) changeGroupMapping(ctx context.Context, call *Call, kind, desc
 			return err
 		}
 		c.op.Resource = f.resource()
-		c.write.Revokes = len(added) == 0
 		return c.removeMappedMembersLater(job, stopped)
 	})
 	return s.finishDeletion(ctx, call, op, err, job)

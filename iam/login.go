@@ -187,7 +187,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if err != nil {
 			return nil, asSignedTokenError(err)
 		}
-		token, err := c.commit(authz.Caller{Name: l.subject().String(), Address: call.Address})
+		token, err := c.commitSignIn(l.subject(), call.Address)
 		if isConflict(err) {
 			continue
 		}

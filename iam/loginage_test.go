@@ -4,6 +4,7 @@ import (
 	"crypto/elliptic"
 	"encoding/base64"
 	"errors"
+	"math"
 	"math/big"
 	"strings"
 	"sync"
@@ -129,6 +130,7 @@ func TestExchange_RefusesUsedIDTokensThatAreNoLongerListed(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.clock.Add(int64(time.Second))
+	w.signIns.limit = math.MaxInt
 	for range maxUsedIDTokens {
 		w.signIn("ann")
 	}

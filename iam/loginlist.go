@@ -90,7 +90,6 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 
 		c.op.SubjectIDs = []string{userID}
 		c.describeRevocation(&u, selected, scope, f.ID != "")
-		c.write.Revokes = true
 		if !scope.everywhere && f.ID == "" && u.FederationID == "" {
 			c.revokeUnnamedLogins(selected, &u, scope)
 			return nil
@@ -105,7 +104,11 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 // describeRevocation decides which organizations see the operation that revokes logins of u, and which of the logins it
 // lists. The flag isByID says that the caller has named the only login by its ID.
 func (c *change) describeRevocation(u *User, logins []*Login, scope loginScope, isByID bool) {
+	_, isServiceAccount := c.view.Record(accountKey(u.ID))
 	switch {
+	case isServiceAccount:
+		// Unlike a user account, it belongs to one organization.
+		c.op.Resource = Resource{ServiceAccountKind, u.ID}
 	case scope.everywhere && u.FederationID == "":
 		c.op.Personal = true
 	case len(scope.organizations) == 1:

@@ -108,7 +108,6 @@ func (c *change) updateMembers(id string, deltas []MemberDelta, last map[Subject
 	c.op.Resource = g.resource()
 	c.op.Group = g
 	if !adds {
-		c.write.Revokes = true
 		return nil
 	}
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: departuresKey(g.OrganizationID)})

@@ -31,6 +31,63 @@ func (c *change) commit(by authz.Caller) (token string, err error) {
 	return token, err
 }
 
+// commitOperation commits a change that has an operation. If there is no room for it, its effect decides:
+//
+//   - A change that only removes or disables stored things passes.
+//   - One that shortens access may use the reserves.
+//   - One that changes nothing succeeds without a command, so its operation is not stored.
+func (c *change) commitOperation() (token string, err error) {
+	token, refusal := c.commit(c.auditCaller())
+	if !isOutOfRoom(refusal) {
+		return token, refusal
+	}
+	j, err := c.judge()
+	switch {
+	case err != nil:
+		return "", err
+	case j.effect == unchanged && c.op.Done:
+		return c.view.Token, nil
+	case j.effect == unchanged, j.effect == adds:
+		return "", refusal
+	}
+	c.write.Revokes = true
+	if j.effect != shortens {
+		padding := j.padding(c.size())
+		c.write.IsPrepaid = padding == 0 || c.s.padding.take(c.write.Organization, padding, c.view.Time)
+		if len(c.write.Require) < authz.MaxRequirements {
+			c.write.Require = append(c.write.Require, j.witness)
+		}
+	}
+	return c.commit(c.auditCaller())
+}
+
+// commitSignIn commits the sign-in of a user. It is charged to the user's own allowance, so that nothing that others do
+// can refuse it. Only a sign-in that creates its user needs room.
+func (c *change) commitSignIn(who Subject, address string) (token string, err error) {
+	if !c.s.signIns.take(who.ID, c.size(), c.view.Time) {
+		return "", tooManySignIns(who, c.view.Time)
+	}
+	_, c.write.IsPrepaid = c.view.Record(userKey(who.ID))
+	return c.commit(authz.Caller{Name: who.String(), Address: address})
+}
+
+// commitRevokedToken commits the revocation of one of who's tokens. Tokens cost nothing, so it never uses the reserves of
+// who's organization. If there is no room, it is charged to a small allowance of who.
+func (c *change) commitRevokedToken(who Subject, address string) (token string, err error) {
+	if !c.s.revocations.take(who.ID, 1, c.view.Time) {
+		return "", tooManyRevocations(who, c.s.revocations.limit)
+	}
+	by := authz.Caller{Name: who.String(), Address: address}
+	if token, err = c.commit(by); !isOutOfRoom(err) {
+		return token, err
+	}
+	if !c.s.revocationsWithoutRoom.take(who.ID, 1, c.view.Time) {
+		return "", tooManyRevocations(who, c.s.revocationsWithoutRoom.limit)
+	}
+	c.write.IsPrepaid = true
+	return c.commit(by)
+}
+
 // isOutOfRoom reports whether err has refused a write that another organization might have room for.
 func isOutOfRoom(err error) bool {
 	if e, ok := errors.AsType[*Error](err); ok {

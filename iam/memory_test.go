@@ -82,19 +82,6 @@ func TestDeleteOrganization_FreesItsMemory(t *testing.T) {
 	}
 }
 
-// A sign-in takes no access away, so it is charged to its organization and cannot use a reserve.
-func TestMemoryQuota_LimitsSignIns(t *testing.T) {
-	w := newStaff(t, Federation{}, "")
-	w.newFederatedUser(w.Federation, "ann")
-	session := w.signIn("ann")
-	w.limit(w.organization(), memoryQuota.id, 1000)
-	_, err := w.Exchange(t.Context(), &Call{}, w.ID, w.idToken(map[string]any{"sub": "ann"}))
-	w.refuses("QUOTA_EXCEEDED", err)
-	if _, err := w.RevokeToken(t.Context(), &Call{}, session.Token); err != nil {
-		t.Errorf("revoke the token: got %v, want success", err)
-	}
-}
-
 // Any organization can add any user account without its consent.
 func TestMemoryQuota_AFullOrganizationCannotBlockAUserAccount(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
@@ -114,5 +101,7 @@ func TestMemoryQuota_AFullOrganizationCannotBlockAUserAccount(t *testing.T) {
 		t.Errorf("with one full organization: got %v, want success", err)
 	}
 	w.limit(w.organization(), memoryQuota.id, 1000)
-	w.refuses("QUOTA_EXCEEDED", signIn())
+	if err := signIn(); err != nil {
+		t.Errorf("with two full organizations: got %v, want success", err)
+	}
 }

@@ -95,6 +95,8 @@ const (
 	idempotencyTTL = 24 * time.Hour
 )
 
+const idempotencyRecords = "idempotency/"
+
 // idempotencyRecord is the stored outcome of a call with an idempotency key.
 type idempotencyRecord struct {
 	Request   [32]byte `json:"request"`
@@ -105,7 +107,7 @@ type idempotencyRecord struct {
 // caller, so different callers can use the same idempotency key.
 func (c *change) idempotencyKey() string {
 	sum := sha256.Sum256([]byte(c.caller.Subject.String() + "\x00" + c.call.Idempotency))
-	return "idempotency/" + hex.EncodeToString(sum[:])
+	return idempotencyRecords + hex.EncodeToString(sum[:])
 }
 
 // saveOperation adds the operation to the writes of the change.

@@ -117,7 +117,6 @@ func (s *Service) AddRegistrar(ctx context.Context, call *Call, r Registrar) (*O
 // that it has already registered are kept. The caller must be an operator.
 func (s *Service) RemoveRegistrar(ctx context.Context, call *Call, r Registrar) (*Operation, error) {
 	return s.changeRegistrars(ctx, call, r, "RemoveRegistrar", "Remove registrar", func(c *change, ids []string) ([]string, error) {
-		c.write.Revokes = true
 		i := slices.Index(ids, r.AccountID)
 		if i < 0 {
 			return nil, &Error{Reason: apierr.RegistrarNotFound, Value: r.AccountID,

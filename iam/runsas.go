@@ -90,7 +90,6 @@ func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, ac
 		}
 		c.op.Resource = r
 		c.op.Parent = parent
-		c.write.Revokes = next == RunsAs{}
 		return c.setAccounts(kind, r, path, old, next)
 	})
 }

@@ -147,8 +147,7 @@ func (c *change) setScopes(accountID string, g ScopeGrant) error {
 	if found, err := c.load(accountKey(accountID), &a); err != nil || !found {
 		return orNotFound(err, a.resource())
 	}
-	c.write.Revokes = a.Scopes.includes(g)
-	if !c.write.Revokes {
+	if !a.Scopes.includes(g) {
 		// The account's keys would keep the scopes after the caller's token is revoked.
 		if err := c.requireNoImpersonation(a.subject().String()); err != nil {
 			return err

@@ -75,8 +75,10 @@ type Service struct {
 
 	// maxOperationBytes has the value of the constant. Only tests change it.
 	maxOperationBytes int64
-	revocations       revocationLimit
-	redemptions       authz.RedemptionLimits
+	// These are the hourly allowances of accounts, and padding is that of organizations.
+	signIns, revocations, revocationsWithoutRoom, padding allowance
+
+	redemptions authz.RedemptionLimits
 	// signInLog limits how often ConsoleSignIn, which anybody can call, writes to the log.
 	signInLog authz.Rights
 
@@ -102,7 +104,10 @@ func New(c Config) *Service {
 		keyGeneration: &work.Budget{Size: 1},
 	}
 	s.maxOperationBytes = maxOperationBytes
-	s.revocations = revocationLimit{subjectLimit: maxSubjectRevocations, counts: map[Subject]int{}}
+	s.signIns.limit = maxSignInBytes
+	s.revocations.limit = maxSubjectRevocations
+	s.revocationsWithoutRoom.limit = maxRevocationsWithoutRoom
+	s.padding.limit = maxPaddingBytes
 	s.signInLog.Rate = authz.NewLimit(1)
 	s.callers.seed = maphash.MakeSeed()
 	s.tenant = c.Service.ReservedTenant(Tenant, s.schema)

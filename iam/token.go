@@ -239,21 +239,17 @@ func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (Su
 		if _, revoked := v.Record(key); revoked || claims.ExpiresAt <= v.Watermark()/1e9 || claims.TimeResets < v.TimeResets() {
 			return subject, nil
 		}
-		if err := s.revocations.take(subject, v.Time); err != nil {
-			return Subject{}, err
-		}
 
 		// Store the revocation for as long as the token would have been valid.
 		c := s.systemChange(ctx, v)
 		c.write.IsMaintenance = false
-		c.write.Revokes = true
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: key})
 		c.putBytes(key, []byte(subject.String()))
 		c.expire(key, time.Duration(claims.ExpiresAt*1e9-v.Time))
 		if err := c.setRevokedEvent(call, claims); err != nil {
 			return Subject{}, err
 		}
-		call.Seen, err = c.commit(authz.Caller{Name: subject.String(), Address: call.Address})
+		call.Seen, err = c.commitRevokedToken(subject, call.Address)
 		if !isConflict(err) {
 			return subject, err
 		}

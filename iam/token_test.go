@@ -177,7 +177,7 @@ func TestRevokeToken_IsPermanent(t *testing.T) {
 // One account must not be able to use up its organization's memory by revoking tokens.
 func TestRevokeToken_IsLimited(t *testing.T) {
 	s := newTestIAM(t)
-	s.revocations.subjectLimit = 2
+	s.revocations.limit = 2
 	// Move to the start of an hour, so that the hourly limit is not reset during the test.
 	s.pass(time.Hour - time.Duration(s.now().Time)%time.Hour)
 	in := s.newFolder("f")

@@ -403,7 +403,6 @@ func (c *change) leaveOrganization(u *User, organization Resource) error {
 	}
 	// Revoke the logins here, so that they do not work again if the user is added back. This also stores u.
 	c.revokeUnnamedLogins(logins, u, loginScope{organizations: []string{organization.ID}})
-	c.write.Revokes = true
 	c.remove(userTuple(organization, who))
 	c.put(departuresKey(organization.ID), c.op.ID)
 	c.saveJob(&deletion{Resource: organization, Subject: who, Operations: []string{c.op.ID}})

@@ -166,7 +166,6 @@ func (s *Service) UpdateWorkloadFederation(ctx context.Context, call *Call, u Wo
 		if err := c.authorizeSignInChange(old, f); err != nil {
 			return err
 		}
-		c.write.Revokes = f.Disabled && !old.Disabled
 		c.op.WorkloadFederation = f
 		return c.update(f.resource(), Resource{FolderKind, f.FolderID}, old.Name, f.Name, f)
 	})

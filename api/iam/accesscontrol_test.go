@@ -57,7 +57,12 @@ type accessWorld struct {
 
 func openAccessWorld(t *testing.T) *accessWorld {
 	t.Helper()
-	w := &accessWorld{stage: openStage(t, false)}
+	return newAccessWorld(t, openStage(t, false))
+}
+
+func newAccessWorld(t *testing.T, on *stage) *accessWorld {
+	t.Helper()
+	w := &accessWorld{stage: on}
 	w.known = map[string]string{}
 	administrator, _ := w.accountWith(t, "administrator", roleGrant{core.CloudOwner, w.cloud()}, roleGrant{core.OrganizationOwner, w.organization()})
 	made := harness.Must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: administrator}))

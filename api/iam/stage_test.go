@@ -15,10 +15,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/commitlog"
 	core "github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/iam/oidc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/testnode"
@@ -38,8 +39,8 @@ type stage struct {
 
 func openStage(t *testing.T, strict bool) *stage {
 	t.Helper()
-	w := &stage{ahead: new(atomic.Int64)}
-	now := func() int64 { return time.Now().UnixNano() + w.ahead.Load() }
+	ahead := new(atomic.Int64)
+	now := func() int64 { return time.Now().UnixNano() + ahead.Load() }
 	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Logger: discard, MinFreeDisk: -1, Now: now})
 	if err != nil {
 		t.Fatal(err)
@@ -49,9 +50,17 @@ func openStage(t *testing.T, strict bool) *stage {
 			t.Errorf("close: %v", err)
 		}
 	})
-	checker := testnode.Checker(t, check.Options{})
-	engine := authz.New(node, checker, authz.Options{Now: now})
-	layer := core.New(core.Config{Service: engine, Master: credential.NewMasterKey(), Strict: strict, Log: discard})
+	return newStage(t, testnode.Backend{Node: node, Directory: commitlog.SharedLog(node), Refused: node.Refused}, ahead, strict)
+}
+
+// newStage starts a stage on a node whose clock is advanced by ahead.
+func newStage(t *testing.T, node testnode.Backend, ahead *atomic.Int64, strict bool) *stage {
+	t.Helper()
+	w := &stage{ahead: ahead}
+	engine := node.Service(t, authz.Options{Now: func() int64 { return time.Now().UnixNano() + ahead.Load() }})
+	layer := core.New(core.Config{
+		Service: engine, Master: credential.NewMasterKey(), Strict: strict, Log: discard, Issuers: oidc.New(oidc.Config{AllowHosts: []string{"localhost"}}),
+	})
 	c := Config{Service: layer, Address: publicAddress, Log: discard}
 	w.adminSite = dialOwn(t, serveAdmin(t, engine, append(Vendor(c), Own(c)...), node.Refused))
 	w.engine = engine

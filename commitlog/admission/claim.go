@@ -5,21 +5,12 @@
 package admission
 
 import (
-	"slices"
-
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
 
-const (
-	// logOverhead is what a command takes in the log apart from its encoding, in bytes.
-	logOverhead = 128
-	// maxDeletionExtra is how many bytes a deletion may have for other things than tuples, such as its reason.
-	maxDeletionExtra = 2 << 10
-	// maxDeletionGrowth is the memory that a deletion may take beyond a limit. It suffices for the fence of a sync,
-	// but not for a request ID.
-	maxDeletionGrowth = 256
-)
+// logOverhead is what a command takes in the log apart from its encoding, in bytes.
+const logOverhead = 128
 
 // A Claim is what one command needs. The zero value is always admitted.
 type Claim struct {
@@ -30,33 +21,44 @@ type Claim struct {
 	data []byte
 	// growth, limit and compiledSize are the command's Growth, Limit and CompiledSize.
 	growth, limit, compiledSize int64
-	// revokes says that the command only takes access away or only deletes.
-	revokes bool
+	// actor and maxTenants are the command's Actor and MaxTenants.
+	actor      string
+	maxTenants int
+	// mayRevoke says that the command only takes access away or only deletes, if it does anything.
+	mayRevoke bool
 	// mayUseReserve says that the command revokes by adding data. A deletion needs memory only for its request ID,
 	// which can replace an older one.
 	mayUseReserve bool
+	// hasAllowance says that the proposer has charged the command to an allowance of its own.
+	hasAllowance bool
 
 	// isInFlight is set from Ledger.Admit until Ledger.Settle.
 	isInFlight bool
 	// isLogged says that the command has been counted, so that an append that is repeated does not count twice.
 	isLogged bool
-	// isOverLimit says that the command was admitted only because it deletes stored tuples.
+	// isOverLimit says that the command was admitted only because it removes stored things.
 	isOverLimit bool
-	// updates counts the updates of such a deletion.
+	// updates counts the updates of such a command.
 	updates int
 }
 
 // ClaimOf returns the claim of c, whose encoding is data. The claim keeps data.
 func ClaimOf(c *store.Command, data []byte) Claim {
-	isOwners := c.Kind == store.KindWrite || c.Kind == store.KindCreateTenant
+	isOwners := c.Kind == store.KindWrite || c.Kind == store.KindCreateTenant || c.Kind == store.KindOpenTenant
 	if !isOwners || c.IsExempt || c.Tenant == store.SystemTenant {
 		return Claim{}
 	}
-	return Claim{
+	claim := Claim{
 		owner: c.Owner(), tenant: c.Tenant, data: data,
 		growth: c.Growth(), limit: c.Limit, compiledSize: c.CompiledSize,
-		revokes: c.OnlyRevokes(), mayUseReserve: c.Revokes && c.AddsData(),
+		actor: c.Actor, maxTenants: c.MaxTenants,
+		mayRevoke: c.OnlyRevokes(), mayUseReserve: c.Revokes && c.AddsData(), hasAllowance: c.IsPrepaid && !c.Revokes,
 	}
+	if claim.hasAllowance {
+		// It does not count towards what its owner may add to the log.
+		claim.limit = 0
+	}
+	return claim
 }
 
 // Growth estimates the bytes that the command adds to the memory.
@@ -64,35 +66,34 @@ func (c *Claim) Growth() int64 { return c.growth }
 
 func (c *Claim) logBytes() int64 { return int64(len(c.data)) + logOverhead }
 
-// deletesStored reports whether the command writes no tuple, and consists mostly of deletions of tuples that s
-// holds. A deletion that might delete nothing could be repeated for ever, so it counts only while a, the account
-// of its owner, has few of those.
-func (c *Claim) deletesStored(s *store.Store, a account) bool {
-	if c.growth > maxDeletionGrowth {
-		return false
+// effect returns the effect of the command as the next one of s. hasPredecessors says that other commands of its
+// owner come first.
+func (c *Claim) effect(s *store.Store, hasPredecessors bool) Effect {
+	if !c.mayRevoke {
+		return Grants
 	}
 	entry, err := s.DecodeEntry(store.JoinEntry([][]byte{c.data}))
 	if err != nil {
-		return false
+		return Grants
 	}
 	command := &entry.Commands[0]
-	writesTuples := slices.ContainsFunc(command.Updates, func(u store.Update) bool { return u.Op != store.OpDelete })
 	c.updates = len(command.Updates)
-	hasConditions := len(command.Preconditions) > 0 || command.RefuseAbsent
-	// The request ID may be old or used, and an earlier deletion may name the same tuples.
-	mayBeWasted := hasConditions || command.RequestID != "" || a.inFlight > 0
-	v, err := s.View(c.tenant, 0)
-	if err != nil || writesTuples || mayBeWasted && a.wasted >= max(c.limit, MinLimit) {
-		return false
+	effect, preview := EffectOf(s, command)
+	if hasPredecessors && preview.Outcome.Code == store.CodePrecondition && writesTuples(command) {
+		// Each batch of an import requires the record that the one before it writes.
+		return Restricts
 	}
-	deleted := v.DeletedBytes(command.Updates, len(c.data))
-	return deleted > 0 && len(c.data) <= 2*deleted+maxDeletionExtra
+	return effect
 }
 
-// settlement returns what the outcome of a deletion beyond the limit adds to the account of its owner.
+// isCounted reports whether the command counts in account.inFlight.
+func (c *Claim) isCounted() bool { return c.limit > 0 || c.isOverLimit }
+
+// settlement returns what the outcome of the command adds to its accounts. A removal beyond the limit has counted as
+// wasted until now.
 func (c *Claim) settlement(out store.Outcome) account {
-	if out.Code != store.OK || out.Replayed || out.Counts.Unchanged > c.updates/2 {
-		return account{inFlight: -1, wasted: c.logBytes()}
+	if c.isOverLimit && out.Code == store.OK && !out.Replayed && out.Counts.Unchanged <= c.updates/2 {
+		return account{inFlight: -1, wasted: -c.logBytes()}
 	}
 	return account{inFlight: -1}
 }

@@ -54,24 +54,24 @@ func (l *Ledger) Admit(c *Claim, disk Disk) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if c.limit > 0 {
-		size := l.Store.OwnerSize(c.tenant, c.owner) + l.inFlight[c.owner] + c.compiledSize
-		if err := l.Limits.require(l.Store, c, size); err != nil {
-			return err
-		}
+	c.isOverLimit = false
+	var err error
+	if c.hasAllowance {
+		err = l.takePrepaid(c, disk, work.Owner{Kind: c.owner.Kind, Name: c.owner.Name, Caller: "allowances"})
+	} else if err = l.take(c, disk, false); err != nil {
+		err = l.takeByEffect(c, disk, err)
 	}
-	if err := l.takeMemory(c); err != nil {
-		return err
-	}
-	if err := l.takeDisk(c, disk); err != nil {
+	if err != nil {
 		return err
 	}
 
-	if c.limit > 0 && !c.isLogged && !c.isOverLimit {
+	switch {
+	case c.isOverLimit:
+		l.Limits.add(c, account{inFlight: 1, wasted: c.logBytes()})
+	case c.limit > 0 && !c.isLogged:
 		c.isLogged = true
-		l.Limits.add(c, account{logged: c.logBytes()})
-	}
-	if c.isOverLimit {
+		l.Limits.add(c, account{inFlight: 1, logged: c.logBytes()})
+	case c.limit > 0:
 		l.Limits.add(c, account{inFlight: 1})
 	}
 	if l.inFlight == nil {
@@ -90,7 +90,7 @@ func (l *Ledger) Settle(c *Claim, out store.Outcome) {
 		return
 	}
 	c.isInFlight = false
-	if c.isOverLimit {
+	if c.isCounted() {
 		l.Limits.add(c, c.settlement(out))
 	}
 	l.mu.Lock()
@@ -102,21 +102,58 @@ func (l *Ledger) Settle(c *Claim, out store.Outcome) {
 	}
 }
 
-// takeDisk returns an error if the disks have no room for c. The caller of this and the following methods must hold mu.
-func (l *Ledger) takeDisk(c *Claim, disk Disk) error {
-	switch {
-	case disk.Shortage == nil:
-		l.diskReserve = reserve{}
-	case !c.revokes:
+// take returns an error unless c fits into its owner's limit, the memory and the disks. If revokes is set, c may use the
+// reserves. The caller of this and the following methods must hold mu.
+func (l *Ledger) take(c *Claim, disk Disk, revokes bool) error {
+	if c.limit > 0 {
+		size := l.Store.OwnerSize(c.tenant, c.owner) + l.inFlight[c.owner] + c.compiledSize
+		if err := l.Limits.require(c, size, revokes); err != nil {
+			return err
+		}
+	}
+	if err := l.takeMemory(c, revokes); err != nil {
+		return err
+	}
+	if disk.Shortage != nil && !revokes {
 		return disk.Shortage
-	case !l.diskReserve.take(c.owner, c.logBytes(), min(disk.Free, disk.Reserve-l.diskReserve.total), 0):
+	}
+	return l.takeDisk(c, disk, c.owner)
+}
+
+// takeByEffect decides a command that has no room as an ordinary one, for the reason refusal.
+func (l *Ledger) takeByEffect(c *Claim, disk Disk, refusal error) error {
+	switch effect := c.effect(l.Store, l.inFlight[c.owner] > 0); {
+	case effect == Removes && l.Limits.mayRemove(c):
+		err := l.takePrepaid(c, disk, work.Owner{Kind: c.owner.Kind, Name: c.owner.Name, Caller: "removals"})
+		c.isOverLimit = err == nil
+		return err
+	case effect == Restricts:
+		return l.take(c, disk, true)
+	}
+	return refusal
+}
+
+// takePrepaid returns an error only if c would endanger the node. On a disk that is almost full, it charges c to
+// payer, so that the bans of c's owner cannot use up its room.
+func (l *Ledger) takePrepaid(c *Claim, disk Disk, payer work.Owner) error {
+	if m := l.measure(); c.growth > maxDeletionGrowth && m.Capacity > 0 && c.growth > m.leftForRevocations() {
+		return memoryFull(fmt.Sprintf("the data on %s exceeds the %d KiB for it by a quarter", m.Node, m.Capacity>>10))
+	}
+	return l.takeDisk(c, disk, payer)
+}
+
+// takeDisk charges c to payer's part of the reserve if the disks are almost full, and returns an error if it does not fit.
+func (l *Ledger) takeDisk(c *Claim, disk Disk, payer work.Owner) error {
+	if disk.Shortage == nil {
+		l.diskReserve = reserve{}
+	} else if !l.diskReserve.take(payer, c.logBytes(), min(disk.Free, disk.Reserve-l.diskReserve.total), 0) {
 		return fmt.Errorf("%w, and %s has used its share of the reserve for revocations", disk.Shortage, c.owner)
 	}
 	return nil
 }
 
 // takeMemory returns an error unless c fits into its owner's share of the memory, or else into the reserve.
-func (l *Ledger) takeMemory(c *Claim) error {
+func (l *Ledger) takeMemory(c *Claim, revokes bool) error {
 	if c.growth == 0 {
 		return nil
 	}
@@ -136,17 +173,21 @@ func (l *Ledger) takeMemory(c *Claim) error {
 		l.memoryReserve.release(c.owner)
 		return nil
 	}
-	if c.revokes && held+c.growth <= share+share/shareExcessDivisor {
+	if revokes && held+c.growth <= share+share/shareExcessDivisor {
 		return nil
 	}
 	what := fmt.Sprintf("%s holds %d KiB and would exceed its share of the %d KiB for stored data on %s", c.owner, held>>10, m.Capacity>>10, m.Node)
-	if c.mayUseReserve {
+	if revokes && c.mayUseReserve {
 		l.memoryReserve.refund(c.owner, held)
-		if l.memoryReserve.take(c.owner, c.growth, m.Capacity+m.Capacity/maxExcessDivisor-m.Used, m.Capacity/reserveDivisor) {
+		if l.memoryReserve.take(c.owner, c.growth, m.leftForRevocations(), m.Capacity/reserveDivisor) {
 			return nil
 		}
 		what = fmt.Sprintf("%s has used its share of the reserve for revocations on %s", c.owner, m.Node)
 	}
+	return memoryFull(what)
+}
+
+func memoryFull(what string) error {
 	return &commitlog.StoreFullError{
 		Message: "the memory is almost full: " + what, Fix: "delete data, whose space is free once it has left the history, or raise --memory-limit",
 	}

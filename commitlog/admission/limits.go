@@ -21,6 +21,10 @@ const (
 	// In each logPeriod, an owner may add logFactor times its limit to the log.
 	logFactor = 2
 	logPeriod = time.Hour
+	// Removals beyond the room run side by side until their owner has wasted its limit divided by wasteDivisor.
+	wasteDivisor = 4
+	// unlimitedWaste takes the place of that amount for an owner without a limit, in bytes.
+	unlimitedWaste = 1 << 20
 )
 
 // Limits enforces the limits of owners on one node. The zero value is ready for use. It is safe for concurrent use.
@@ -44,10 +48,23 @@ type accountKey struct {
 type account struct {
 	// logged counts the commands within the limit.
 	logged int64
-	// wasted counts the deletions beyond it that had little or no effect.
+	// wasted counts the removals beyond the room that had little or no effect, or have no outcome yet.
 	wasted int64
-	// inFlight is the number of deletions beyond the limit that have no outcome yet.
+	// inFlight is the number of commands that have no outcome yet.
 	inFlight int
+}
+
+// A payer is an account that a command is charged to. It has the hourly allowances of this many tenants.
+type payer struct {
+	owner   work.Owner
+	tenants int
+}
+
+// payers yields the owner of c, and then its actor if that can rename its tenants at will.
+func (c *Claim) payers(yield func(payer) bool) {
+	if yield(payer{c.owner, 1}) && c.maxTenants > 0 {
+		yield(payer{work.Owner{Kind: "caller", Name: c.actor}, c.maxTenants})
+	}
 }
 
 // RequireWithinLimit returns the error that the limit of c's owner would cause if c were proposed now. It is for
@@ -72,64 +89,90 @@ func (c *Claim) requireSize(size, maxSize int64) error {
 	}
 }
 
-// require returns an error if c would exceed the limit of its owner, which has the given size in s.
-func (l *Limits) require(s *store.Store, c *Claim, size int64) error {
-	a, periodEnd := l.add(c, account{})
+// require returns an error if c would exceed the limit of its owner, which has the given size. If revokes is set, c
+// may use the reserve.
+func (l *Limits) require(c *Claim, size int64, revokes bool) error {
 	maxSize := c.limit
-	if c.revokes {
+	if revokes {
 		maxSize += c.limit / excessDivisor
 	}
-	sizeErr, logErr := c.requireSize(size, maxSize), c.requireLog(a.logged, periodEnd)
-	err := cmp.Or(sizeErr, logErr)
-	c.isOverLimit = err != nil && c.deletesStored(s, a)
-	if c.isOverLimit {
-		return nil
-	}
-
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	sizeErr, logErr := c.requireSize(size, maxSize), l.requireLogLocked(c, revokes)
 	if size+c.growth <= c.limit {
 		l.reserve.release(c.owner)
 	}
-	if sizeErr != nil && logErr == nil && c.mayUseReserve {
+	if sizeErr != nil && logErr == nil && revokes && c.mayUseReserve {
 		l.reserve.refund(c.owner, size)
 		// The limits have no total that owners would have to divide.
 		if l.reserve.take(c.owner, c.growth, math.MaxInt32, MinLimit) {
 			return nil
 		}
 	}
-	return err
+	return cmp.Or(sizeErr, logErr)
 }
 
-// requireLog returns an error if c's owner, which has added logged bytes to the log in this period, may not add c.
-func (c *Claim) requireLog(logged int64, periodEnd time.Time) error {
-	maxLogged := logFactor * c.limit
-	if c.revokes {
-		maxLogged += max(maxLogged/excessDivisor, MinLimit)
-	}
-	if c.isLogged || logged+c.logBytes() <= maxLogged {
+// requireLogLocked returns an error if one of c's payers may not add c to the log in this period.
+func (l *Limits) requireLogLocked(c *Claim, revokes bool) error {
+	if c.isLogged {
 		return nil
 	}
-	return &commitlog.StoreFullError{
-		IsLimit: true,
-		Message: fmt.Sprintf("%s has added %d KiB to the log in this hour, and this write would exceed twice its limit of %d KiB", c.owner, logged>>10, c.limit>>10),
-		Fix:     fmt.Sprintf("wait %v", time.Until(periodEnd).Round(time.Second)),
+	l.renewLocked()
+	allowance := float64(c.limit) * logFactor
+	if revokes {
+		allowance += max(allowance/excessDivisor, MinLimit)
+	}
+	for p := range c.payers {
+		logged := l.accounts[accountKey{p.owner, c.limit}].logged
+		// The product could overflow an integer.
+		if float64(logged+c.logBytes()) <= allowance*float64(p.tenants) {
+			continue
+		}
+		limit := fmt.Sprintf("its limit of %d KiB", c.limit>>10)
+		if p.owner != c.owner {
+			limit = fmt.Sprintf("the limit of %d KiB for each tenant that it may have (max-tenants=%d)", c.limit>>10, p.tenants)
+		}
+		return &commitlog.StoreFullError{
+			IsLimit: true,
+			Message: fmt.Sprintf("%s has added %d KiB to the log in this hour, and this write would exceed twice %s", p.owner, logged>>10, limit),
+			Fix:     fmt.Sprintf("wait %v", time.Until(l.periodEnd).Round(time.Second)),
+		}
+	}
+	return nil
+}
+
+// mayRemove reports whether c, which would remove stored things if it were the next command, may pass now. A command in
+// flight may remove the same things or break a precondition. So once much has been wasted in this way, c must go alone.
+func (l *Limits) mayRemove(c *Claim) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.renewLocked()
+	for p := range c.payers {
+		a := l.accounts[accountKey{p.owner, c.limit}]
+		if a.inFlight > 0 && a.wasted+c.logBytes() > cmp.Or(c.limit/wasteDivisor, unlimitedWaste) {
+			return false
+		}
+	}
+	return true
+}
+
+// add adds to the accounts of c's payers.
+func (l *Limits) add(c *Claim, more account) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.renewLocked()
+	for p := range c.payers {
+		key := accountKey{p.owner, c.limit}
+		sum := l.accounts[key]
+		// The period may have ended while the command was in flight.
+		l.accounts[key] = account{sum.logged + more.logged, max(sum.wasted+more.wasted, 0), max(sum.inFlight+more.inFlight, 0)}
 	}
 }
 
-// add adds to the account of c's owner. It returns the sum, and the end of the period.
-func (l *Limits) add(c *Claim, more account) (account, time.Time) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// renewLocked begins a new period if the last one has ended.
+func (l *Limits) renewLocked() {
 	if now := time.Now(); !now.Before(l.periodEnd) {
 		l.periodEnd = now.Add(logPeriod)
 		l.accounts = map[accountKey]account{}
 	}
-	key := accountKey{c.owner, c.limit}
-	sum := l.accounts[key]
-	sum.logged += more.logged
-	sum.wasted += more.wasted
-	sum.inFlight = max(sum.inFlight+more.inFlight, 0)
-	l.accounts[key] = sum
-	return sum, l.periodEnd
 }

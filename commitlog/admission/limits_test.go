@@ -17,10 +17,13 @@ import (
 const shopLimit = 1 << 20
 
 // A shop is a store with one tenant, whose commands pass a ledger.
-type shop struct{ Ledger }
+type shop struct {
+	Ledger
+	disk Disk
+}
 
 func newShop() *shop {
-	s := &shop{Ledger{Store: store.New(store.Options{}), Measure: func() Memory { return Memory{} }, Limits: &Limits{}}}
+	s := &shop{Ledger: Ledger{Store: store.New(store.Options{}), Measure: func() Memory { return Memory{} }, Limits: &Limits{}}}
 	_ = s.try(store.Command{Kind: store.KindInit, ClusterID: "c", Tenant: "shop"})
 	return s
 }
@@ -29,7 +32,7 @@ func newShop() *shop {
 func (s *shop) try(c store.Command) error {
 	data := c.Append(nil)
 	claim := ClaimOf(&c, data)
-	if err := s.Admit(&claim, Disk{}); err != nil {
+	if err := s.Admit(&claim, s.disk); err != nil {
 		return err
 	}
 	outcomes := s.Store.Apply(s.Store.Revision()+1, store.JoinEntry([][]byte{data}))
@@ -94,12 +97,19 @@ func TestLimits_CoverTheLogOfEachHour(t *testing.T) {
 		s := newShop()
 		for range 2 {
 			wantAbout(t, "the same grant", s.repeat(t, func(int) store.Command { return update(store.OpTouch, 0) }), 2*shopLimit)
-			wantAbout(t, "absent tuples", s.repeat(t, func(int) store.Command { return update(store.OpDelete, 1) })+2*shopLimit, 2*shopLimit*9/8)
-
-			// A deletion that fails leaves its tuple for another attempt.
+			// Commands that change nothing get no reserve.
 			failing := update(store.OpDelete, 0)
 			failing.Preconditions = []store.Precondition{{Kind: store.PreRecordEquals, Record: "absent", Value: []byte("x")}}
-			wantAbout(t, "failing deletions", s.repeat(t, func(int) store.Command { return failing }), shopLimit)
+			sameBan := update(store.OpTouch, 0)
+			sameBan.Revokes = true
+			for what, c := range map[string]store.Command{"an absent tuple": update(store.OpDelete, 2), "a failing deletion": failing, "the same ban": sameBan} {
+				wantAbout(t, what, s.repeat(t, func(int) store.Command { return c }), 0)
+			}
+			wantAbout(t, "bans", 2*shopLimit+s.repeat(t, func(i int) store.Command {
+				ban := update(store.OpTouch, 1)
+				ban.Revokes, ban.Updates[0].Tuple.Expires = true, int64(i+1)
+				return ban
+			}), 2*shopLimit*9/8)
 			if err := s.try(update(store.OpDelete, 0)); err != nil {
 				t.Errorf("the deletion of a stored tuple: got %v, want success", err)
 			}
@@ -135,7 +145,7 @@ func TestLimits_CoverDeletionsWhoseRequestIDIsRefused(t *testing.T) {
 	s := newExhaustedShop(t, 2)
 	deletion := update(store.OpDelete, 0)
 	deletion.RequestID, deletion.ForgetsRequests = "0190163d-8694-739b-aea5-966c26f8ad91", true
-	wantAbout(t, "refused deletions", s.repeat(t, func(int) store.Command { return deletion }), shopLimit)
+	wantAbout(t, "refused deletions", s.repeat(t, func(int) store.Command { return deletion }), 0)
 	for i := range 2 {
 		if err := s.try(update(store.OpDelete, i)); err != nil {
 			t.Errorf("a deletion without a request ID: got %v, want success", err)
@@ -167,5 +177,85 @@ func TestLimits_CoverConcurrentDeletionsOfTheSameTuple(t *testing.T) {
 	}
 	if logged > shopLimit*5/4 {
 		t.Errorf("got %d bytes in the log, want little more than the limit of %d", logged, shopLimit)
+	}
+}
+
+// What its owner has wasted must not refuse a deletion, although nearly all clients send request IDs.
+func TestLimits_ADeletionPassesAloneWhateverWasWasted(t *testing.T) {
+	s := newExhaustedShop(t, 2)
+	deletion := update(store.OpDelete, 0)
+	var claims []*Claim
+	for len(claims) < 10_000 {
+		claim := ClaimOf(&deletion, deletion.Append(nil))
+		if s.Admit(&claim, Disk{}) != nil {
+			break
+		}
+		claims = append(claims, &claim)
+	}
+	wantAbout(t, "concurrent deletions", int64(len(claims))*claims[0].logBytes(), shopLimit/wasteDivisor)
+	for _, claim := range claims {
+		s.Settle(claim, store.Outcome{Code: store.CodePrecondition})
+	}
+	deletion.Preconditions = []store.Precondition{{Kind: store.PreRecordEquals, Record: "absent"}}
+	deletion.Time = time.Now().UnixNano()
+	ms := deletion.Time / 1e6
+	deletion.RequestID, deletion.ForgetsRequests = fmt.Sprintf("%08x-%04x-7000-8000-000000000000", ms>>16, ms&0xffff), true
+	if err := s.try(deletion); err != nil {
+		t.Errorf("got %v, want success", err)
+	}
+}
+
+func TestLimits_APaddedDeletionIsNoRemoval(t *testing.T) {
+	s := newExhaustedShop(t, 1)
+	padded, withRecord := update(store.OpDelete, 0), update(store.OpDelete, 0)
+	for i := range 4 {
+		padded.Updates = append(padded.Updates, update(store.OpDelete, i+1).Updates...)
+	}
+	withRecord.Revokes, withRecord.Records = true, []store.RecordUpdate{{Key: store.MetadataRecord, Value: make([]byte, 1000)}}
+	for _, c := range []store.Command{padded, withRecord} {
+		if got, _ := EffectOf(s.Store, &c); got != Restricts {
+			t.Errorf("got the effect %d, want Restricts", got)
+		}
+	}
+}
+
+func TestLimits_AKeyHasTheAllowancesOfItsTenantsWhateverTheirNames(t *testing.T) {
+	s := newShop()
+	var logged int64
+	for name := range 5 {
+		// Apply refuses these commands, because their tenants do not exist.
+		logged += s.repeat(t, func(int) store.Command {
+			c := update(store.OpTouch, 0)
+			c.Tenant, c.Actor, c.MaxTenants = fmt.Sprint("t", name), "key", 3
+			return c
+		})
+	}
+	wantAbout(t, "five names", logged, 3*2*shopLimit)
+	if err := s.try(update(store.OpTouch, 0)); err != nil {
+		t.Errorf("another caller: got %v, want success", err)
+	}
+}
+
+func TestAdmit_ARemovalPassesAShareAndADiskThatBansHaveUsedUp(t *testing.T) {
+	for name, test := range map[string]struct {
+		capacity int64
+		disk     Disk
+	}{"share": {capacity: shopLimit}, "disk": {disk: Disk{Shortage: commitlog.ErrDiskFull, Reserve: shopLimit, Free: shopLimit}}} {
+		s := newShop()
+		s.Measure = func() Memory { return Memory{Used: s.Store.Size(), Capacity: test.capacity} }
+		s.disk = test.disk
+		for i := 0; ; i++ {
+			ban := update(store.OpTouch, i)
+			ban.Revokes, ban.Limit = true, 0
+			if s.try(ban) != nil {
+				break
+			}
+		}
+		removal := update(store.OpDelete, 0)
+		removal.Revokes, removal.IsPrepaid, removal.Limit = true, true, 0
+		removal.Records = []store.RecordUpdate{{Key: "operation", Value: make([]byte, 2000)}}
+		if err := s.try(removal); err != nil {
+			t.Errorf("%s: got %v, want success", name, err)
+		}
 	}
 }

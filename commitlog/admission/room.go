@@ -31,6 +31,9 @@ type Memory struct {
 // MaxShare returns what an owner may hold if it is alone. No command is refused while all data stays below it.
 func (m Memory) MaxShare() int64 { return work.Share(work.DataPart, m.Capacity, 0, 0) }
 
+// leftForRevocations returns by how many bytes the data may still grow before even revocations are refused.
+func (m Memory) leftForRevocations() int64 { return m.Capacity + m.Capacity/maxExcessDivisor - m.Used }
+
 // Retention returns the effective history retention. Old versions take memory, so while the data grows from three
 // quarters to nine tenths of the capacity, the configured retention shrinks to MinRetention.
 func (m Memory) Retention(configured time.Duration) time.Duration {

@@ -733,7 +733,7 @@ const (
 	// the account in this hour. Try again later.
 	TooManyRevocations Reason = "TOO_MANY_REVOCATIONS"
 	// TooManySignIns has the code RESOURCE_EXHAUSTED. There are too many sign-ins from this
-	// address. Try again in a few seconds.
+	// address, or of this user in this hour. Try again later.
 	TooManySignIns Reason = "TOO_MANY_SIGN_INS"
 )
 

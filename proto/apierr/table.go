@@ -485,7 +485,7 @@ var sections = []Section{
 		{"TOO_MANY_REVOCATIONS", CodeResourceExhausted,
 			"The node has revoked too many tokens of the account in this hour. Try again later."},
 		{"TOO_MANY_SIGN_INS", CodeResourceExhausted,
-			"There are too many sign-ins from this address. Try again in a few seconds."},
+			"There are too many sign-ins from this address, or of this user in this hour. Try again later."},
 	}},
 	{Source: SourceIAM, Title: "The server cannot answer now", Entries: []Entry{
 		{"KEY_MAKER_BUSY", CodeResourceExhausted,

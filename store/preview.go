@@ -1,0 +1,90 @@
+package store
+
+import "bytes"
+
+// A Preview says what a write would do if it were the next command.
+type Preview struct {
+	// Outcome is what Apply would return, at the newest revision. Unless it is replayed, it has no counts.
+	Outcome Outcome
+
+	// The other fields describe the write as if it succeeded.
+
+	// DeletedBytes is the size of the stored tuples and records that the write deletes.
+	DeletedBytes int
+	// WritesTuples says that the write has a tuple that is not stored in this form.
+	WritesTuples bool
+	// WritesRecords says that the write gives a record a new value. Its metadata does not count.
+	WritesRecords bool
+	// Bytes is the size of those parts of the encoded command that a client can make large.
+	Bytes int
+}
+
+// Preview evaluates the write c and changes nothing. It waits until no write is in progress.
+//
+// A preview has no scan credit, so a precondition that needs some fails with CodeHorizon.
+func (s *Store) Preview(c *Command) Preview {
+	if c.Kind != KindWrite || c.checkBounds() != nil {
+		return Preview{Outcome: Outcome{Code: CodeInvalid}}
+	}
+	p := Preview{Bytes: len(c.appendBody(nil)) + len(c.Reason)}
+	var q *request
+	if c.RequestID != "" {
+		q = c.request()
+	}
+
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	next := *s.state.Load()
+	if c.Time != 0 {
+		next.time = max(c.Time, next.watermark.Time)
+	}
+	a := applier{store: s, state: &next, rev: next.revision}
+	ts, fail := a.tenant(c)
+	if fail != nil {
+		return Preview{Outcome: *fail}
+	}
+	g := ts.gen.Load()
+	// The checks of Apply change these two values, which are replicated state.
+	credit, floor := g.scanCredit, ts.requests.floor
+	defer func() { g.scanCredit, ts.requests.floor = credit, floor }()
+	g.scanCredit = 0
+
+	if q != nil {
+		ts.requests.limitFloor(next.time)
+		if out, done := s.requests.check(ts, q, next.time); done {
+			return Preview{Outcome: out}
+		}
+	}
+	_, _, p.Outcome = a.check(g, c)
+	p.compareTuples(g, c.Updates)
+	p.compareRecords(g, c.Records, next.revision)
+	return p
+}
+
+func (p *Preview) compareTuples(g *generation, updates []Update) {
+	for i := range updates {
+		u := &updates[i]
+		ver := g.storedVersion(u.Tuple)
+		if ver == nil {
+			p.WritesTuples = p.WritesTuples || u.Op != OpDelete
+			continue
+		}
+		stored := View{g: g}.Tuple(g.value(ver))
+		if u.Op == OpDelete {
+			p.DeletedBytes += stored.Size()
+		} else if u.Op == OpReplace || stored != u.Tuple {
+			p.WritesTuples = true
+		}
+	}
+}
+
+func (p *Preview) compareRecords(g *generation, records []RecordUpdate, rev uint64) {
+	for _, u := range records {
+		switch stored := g.records.at(u.Key, rev); {
+		case u.Delete && stored != nil:
+			p.DeletedBytes += len(u.Key) + len(stored.value)
+		case !u.Delete && u.Key != MetadataRecord:
+			p.WritesRecords = p.WritesRecords || stored == nil || !bytes.Equal(stored.value, u.Value)
+		}
+	}
+}
