@@ -33,11 +33,15 @@ type attacker struct {
 	next  uint32       // the next stream ID
 	open  []uint32     // the streams opened since the last reset
 	ended atomic.Int64 // the number of streams in open that the server has ended
-	pong  chan struct{}
+	// answered counts the responses that have begun. It is raised after ended.
+	answered atomic.Int64
+	pong     chan struct{}
 }
 
-func (n *conformanceNode) newAttacker() *attacker {
-	a := &attacker{n: n, conn: n.dialAsAttacker(), next: 1, pong: make(chan struct{}, 1)}
+func (n *conformanceNode) newAttacker() *attacker { return n.newAttackerOn(n.dialAsAttacker()) }
+
+func (n *conformanceNode) newAttackerOn(conn net.Conn) *attacker {
+	a := &attacker{n: n, conn: conn, next: 1, pong: make(chan struct{}, 1)}
 	const initialWindow = "\x00\x04\x00\x00\x00\x00"
 	a.write(append([]byte(http2Preface), frame(frameSettings, 0, []byte(initialWindow))...))
 	var reader sync.WaitGroup
@@ -50,8 +54,10 @@ func (n *conformanceNode) newAttacker() *attacker {
 }
 
 // dialAsAttacker connects from another address than other clients, where loopback has several.
-func (n *conformanceNode) dialAsAttacker() net.Conn {
-	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", n.Addr())
+func (n *conformanceNode) dialAsAttacker() net.Conn { return n.dialFrom(net.IPv4(127, 0, 0, 2)) }
+
+func (n *conformanceNode) dialFrom(address net.IP) net.Conn {
+	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: address}}).Dial("tcp", n.Addr())
 	if err != nil {
 		n.t.Skip("no second loopback address: ", err)
 	}
@@ -73,6 +79,9 @@ func (a *attacker) read() {
 		switch kind, flags := head[3], head[4]; {
 		case kind == frameHeaders && flags&flagEndStream != 0:
 			a.ended.Add(1)
+			a.answered.Add(1)
+		case kind == frameHeaders:
+			a.answered.Add(1)
 		case kind == framePing && flags&flagAck != 0:
 			a.pong <- struct{}{}
 		}
@@ -112,6 +121,26 @@ func completeAttack(t testing.TB, request proto.Message, compress bool) attack {
 // flood makes calls, and returns when the server has either ended each call or counted it against a limit.
 func (a *attacker) flood(method, token string, calls int, how attack) {
 	a.n.t.Helper()
+	a.begin(method, token, calls, how)
+	a.n.awaitCounted(method, a)
+}
+
+// unreadCheck is a check in the tenant "shop" that has arrived, and so does not make way for other calls.
+func unreadCheck(t *testing.T) attack {
+	return completeAttack(t, &pb.CheckRequest{Tenant: "shop", Object: question.GetObject(), Permission: "viewer", Subject: question.GetSubject()}, false)
+}
+
+// holdShare makes checks, one after the other, until the caller's share of requests is used up.
+func (a *attacker) holdShare(token string) {
+	for ended := a.ended.Load(); a.ended.Load() == ended; {
+		answered := a.answered.Load()
+		a.begin(pb.PermissionService_Check_FullMethodName[1:], token, 1, unreadCheck(a.n.t))
+		a.n.eventually("the check is answered", func() bool { return a.answered.Load() > answered })
+	}
+}
+
+// begin makes calls, and does not wait for the server.
+func (a *attacker) begin(method, token string, calls int, how attack) {
 	var frames []byte
 	for range calls {
 		frames = append(frames, onStream(a.next, headersFrame("/"+method, token, [2]string{"grpc-encoding", "gzip"}))...)
@@ -123,7 +152,6 @@ func (a *attacker) flood(method, token string, calls int, how attack) {
 		a.open, a.next = append(a.open, a.next), a.next+2
 	}
 	a.write(frames)
-	a.n.eventually(method+": each call is counted or has ended", func() bool { return int(a.ended.Load())+a.n.used("requests") >= len(a.open) })
 }
 
 // reset cancels all calls, and returns when the server has released all that they held.
@@ -308,9 +336,11 @@ func TestConformance_KeysOfATenantShareItsPart(t *testing.T) {
 	const limit = 64
 	n := openConformance(t, func(c *guard.Config) { c.MaxRequests, c.MaxStall = limit, time.Hour })
 	n.createTenant("bank")
+	n.createTenant("shop")
+	n.awaitIdle()
 	a := n.newAttacker()
 	for _, key := range shopKeys {
-		a.flood(pb.PermissionService_Check_FullMethodName[1:], n.keys.of[key], limit, attack{})
+		a.holdShare(n.keys.of[key])
 	}
 	n.expectService("four keys of one tenant")
 	if _, text := n.about("shop", n.keys.of[shopKeys[0]], pb.PermissionService_Check_FullMethodName); !strings.Contains(text, "tenant shop") {
@@ -325,7 +355,7 @@ func TestConformance_AKeyLeavesRoomForTheOthersOfItsTenant(t *testing.T) {
 	n := openConformance(t, func(c *guard.Config) { c.MaxRequests, c.MaxStall = limit, time.Hour })
 	n.createTenant("shop")
 	a := n.newAttacker()
-	a.flood(pb.PermissionService_Check_FullMethodName[1:], n.keys.of[shopKeys[0]], limit, attack{})
+	a.holdShare(n.keys.of[shopKeys[0]])
 	if reason, text := n.about("shop", n.keys.of[shopKeys[1]], pb.TupleService_Write_FullMethodName); reason != "answered" {
 		t.Errorf("a write with another key: got %s, want success", text)
 	}
@@ -337,7 +367,8 @@ func TestConformance_RefusalsNameTheBudgetAndTheOwner(t *testing.T) {
 	n := openConformance(t, func(c *guard.Config) { c.MaxRequests, c.MaxStall = limit, time.Hour })
 	n.createTenant("shop")
 	a := n.newAttacker()
-	a.flood(pb.PermissionService_Check_FullMethodName[1:], n.keys.of["admin"], limit, attack{})
+	n.awaitIdle()
+	a.holdShare(n.keys.of["admin"])
 	for _, m := range n.methods() {
 		if m.Auth != guard.AuthKey || strings.Contains(m.Name, "trial") {
 			continue
@@ -354,9 +385,9 @@ func TestConformance_DenseRequestsCountAsMore(t *testing.T) {
 	n := openConformance(t, func(c *guard.Config) { c.MaxQuestionBytes = 1 << 20 })
 	n.createTenant("shop")
 	key := n.keys.of["admin"]
-	// These calls announce most of the caller's share, and leave 68 KiB.
+	// These streams announce most of the caller's share, and leave 68 KiB. After their first message, they do not make way.
 	a := n.newAttacker()
-	a.flood(pb.PermissionService_Check_FullMethodName[1:], key, 2, attack{data: message(0, 350<<10, []byte("begin"))})
+	a.flood(pb.PermissionService_StreamCheck_FullMethodName[1:], key, 2, attack{data: append(message(0, 0, nil), message(0, 350<<10, []byte("begin"))...)})
 	n.eventually("the bytes are counted", func() bool { return n.used("question_bytes") == 700<<10 })
 	for context, wantsRefusal := range map[string]bool{
 		`{"a":"` + strings.Repeat("x", 30_000) + `"}`:     false,

@@ -91,16 +91,16 @@ func (c *call) findShare() (*pool, work.Owner) {
 		}
 	case m.Auth == AuthLogin:
 		return s.pools.logins, c.addressOwner()
+	case m.Auth == AuthProbe && !m.IsStream:
+		return s.pools.health, healthOwner
 	case m.Auth == AuthProbe:
 		// Many clients behind one proxy may watch health. That would exhaust the share of their address,
 		// so a stream counts against its caller if the caller is known.
-		if m.IsStream && s.Authenticator == nil {
+		if s.Authenticator == nil {
 			return s.pools.clients, c.ownerOf(&c.caller)
 		}
-		if m.IsStream {
-			if client, err := c.authenticate(); err == nil {
-				return s.pools.clients, c.ownerOf(&client)
-			}
+		if client, err := c.authenticate(); err == nil {
+			return s.pools.clients, c.ownerOf(&client)
 		}
 		return s.pools.probes, c.addressOwner()
 	}

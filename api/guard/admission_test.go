@@ -97,7 +97,7 @@ func TestAdmission_FindsTheShare(t *testing.T) {
 		{Keys(findKey), AuthFrontDoor, "a", "b", "anonymous: address 127.0.0.1: pool anonymous"},
 		{Keys(findKey), AuthNone, "subject", "ann", "anonymous: address 127.0.0.1: pool anonymous"},
 		{Keys(findKey), AuthLogin, "a", "b", "logins: address 127.0.0.1: pool logins"},
-		{Keys(findKey), AuthProbe, "a", "b", "probes: address 127.0.0.1: pool probes"},
+		{Keys(findKey), AuthProbe, "a", "b", "health: pool health: pool health"},
 	} {
 		service := withAuth(c.auth, serviceWith("a.Service", func(ctx context.Context) error {
 			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).owner, work.Of(ctx).Owner()); got != c.want {

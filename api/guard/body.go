@@ -41,6 +41,9 @@ func Body(ctx context.Context) []byte { return callOf(ctx).http.body }
 // reads a body from the network. The bytes count against the caller's share until the request ends, and
 // even before they arrive if the client has announced them.
 func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
+	if c.isBodilessProbe() {
+		return nil, nil
+	}
 	counter := &bodyCounter{call: c}
 	var err error
 	counter.held, err = c.holdRequest(0, int(min(r.ContentLength, math.MaxInt)), false)
@@ -61,7 +64,13 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 	if format == BodyJSON && (r.ContentLength < 0 || r.ContentLength > int64(limit)) {
 		source = io.TeeReader(source, &jsonCounter{limit: limit})
 	}
+	c.pool.unfinished.add(c)
 	body, err := io.ReadAll(source)
+	if yielded := c.pool.unfinished.remove(c); yielded != nil {
+		// The deadline that has interrupted the reading would also end later requests.
+		c.http.Header().Set("Connection", "close")
+		return nil, yielded
+	}
 	if err != nil {
 		return nil, cmp.Or(findDomainError(err), malformed("the body is incomplete"))
 	}

@@ -62,8 +62,8 @@ type call struct {
 	// pool and owner say whose share the call uses. pool is nil until the caller has been authorized.
 	pool  *pool
 	owner work.Owner
-	// slots is the budget of reads or of streams in which the call holds a slot, if it holds one.
-	slots *budget
+	// unfinished is guarded by the mutex of pool.unfinished.
+	unfinished unfinishedEntry
 
 	// task is the work of the call. It is prepared once the call has been admitted. See beginWork.
 	task work.Task
@@ -79,6 +79,8 @@ type call struct {
 	resumeToken atomic.Pointer[string]
 	// sends is incremented before and after each send, so it is odd while a send is in progress.
 	sends atomic.Uint64
+	// hasReceived is set by the first call of receive. Only the goroutine that receives uses it.
+	hasReceived bool
 	// latestBytes is what the call holds of the byte budget for the latest message of a stream.
 	// Only the goroutine that receives uses it.
 	latestBytes int64
@@ -90,6 +92,12 @@ type call struct {
 	mu sync.Mutex
 	// hasEnded is true once the handler has returned.
 	hasEnded bool
+	// isRequestReleased is true once the call has returned its slot and the bytes of its request.
+	isRequestReleased bool
+	// slots is the budget of reads or of streams in which the call holds a slot, if it holds one.
+	slots *budget
+	// hasSpareProbe says that the call holds conn.spareProbe.
+	hasSpareProbe bool
 	// requests is what the call holds of pool.requests. See requestWeight.
 	requests int64
 	// requestBytes and responseBytes are what the call holds of the pool's byte budgets.
@@ -222,11 +230,9 @@ func (c *call) acquire() error {
 				return err
 			}
 		}
-		weight := min(requestWeight(c.Context), c.pool.requests.MaxShare(c.owner))
-		if err := c.pool.requests.take(c.owner, weight); err != nil {
+		if err := c.takeOpenRequest(); err != nil {
 			return err
 		}
-		c.requests = weight
 	}
 	// Responses to writes are never refused, so they can push a caller above its share. Such a caller
 	// may only make checks until it has read them.
@@ -236,12 +242,35 @@ func (c *call) acquire() error {
 		}
 	}
 	if slots := c.pool.slots(m); slots != nil {
-		if err := slots.take(c.owner, 1); err != nil {
+		if err := c.take(slots, 1); err != nil {
 			return err
 		}
 		c.slots = slots
 	}
 	return nil
+}
+
+// takeOpenRequest counts the call as an open request of its owner.
+func (c *call) takeOpenRequest() error {
+	if c.isBodilessProbe() {
+		return nil
+	}
+	weight := min(requestWeight(c.Context), c.pool.requests.MaxShare(c.owner))
+	err := c.take(c.pool.requests, weight)
+	switch {
+	case err == nil:
+		c.requests = weight
+	case c.owner == healthOwner && c.conn.spareProbe.CompareAndSwap(false, true):
+		// Other clients have filled the pool with answers that they do not read.
+		c.hasSpareProbe = true
+		return nil
+	}
+	return err
+}
+
+// isBodilessProbe reports whether the call is a health check over HTTP. It reads nothing, so it needs no budget.
+func (c *call) isBodilessProbe() bool {
+	return c.owner == healthOwner && c.method.IsRoute && !c.method.isBridge
 }
 
 // end releases the call and records its outcome in the audit trail, the trace, the log and the metrics.
@@ -278,14 +307,10 @@ func (c *call) release() {
 	if c.pool == nil {
 		return
 	}
-	if c.slots != nil {
-		c.slots.Release(c.owner, 1)
-	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.hasEnded = true
-	c.pool.requestBytes(c.method).Release(c.owner, c.requestBytes)
-	c.requestBytes = 0
+	c.releaseRequestLocked()
 	if c.unsent > maxUncountedResponses {
 		c.pool.responseBytes.Force(c.owner, streamWindow)
 		c.responseBytes += streamWindow
@@ -296,6 +321,17 @@ func (c *call) release() {
 	}
 }
 
+// releaseRequestLocked returns the slot and the bytes of the request. Calling it again does no harm.
+func (c *call) releaseRequestLocked() {
+	if c.slots != nil {
+		c.slots.Release(c.owner, 1)
+	}
+	c.pool.requestBytes(c.method).Release(c.owner, c.requestBytes)
+	c.slots = nil
+	c.requestBytes = 0
+	c.isRequestReleased = true
+}
+
 // releaseResponsesLocked returns the bytes of the responses and the open request. Calling it again
 // does no harm.
 func (c *call) releaseResponsesLocked() {
@@ -304,6 +340,10 @@ func (c *call) releaseResponsesLocked() {
 	if c.isLingering {
 		c.conn.removeLingering(c)
 	}
+	if c.hasSpareProbe {
+		c.conn.spareProbe.Store(false)
+	}
+	c.hasSpareProbe = false
 	c.requests = 0
 	c.responseBytes = 0
 	c.isLingering = false

@@ -78,7 +78,7 @@ func (c *call) callerName() string {
 	switch {
 	case c.caller.Name != "":
 		return c.caller.Credential + " " + c.caller.Name
-	case c.pool == nil || c.owner.Kind == kindAddress:
+	case c.pool == nil || c.owner.Kind == kindAddress || c.owner == healthOwner:
 		return c.source().network
 	}
 	return c.owner.String()

@@ -87,7 +87,7 @@ type Config struct {
 	MaxRequestBytes int
 
 	// The next six limits are the sizes of budgets for callers with credentials. See work.Share. In
-	// addition, anonymous callers, logins and health probes each have a pool with an eighth of each limit.
+	// addition, anonymous callers, logins, health checks and streams of health each have a pool with an eighth of each limit.
 
 	// MaxRequests limits open requests. A request is open from its headers until its responses have
 	// been sent. The default is 65,536.

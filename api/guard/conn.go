@@ -47,6 +47,8 @@ type conn struct {
 	// owner is the caller that the connection counts against, which is the first verified one, or
 	// proxiesOwner. It is nil while the connection is anonymous.
 	owner atomic.Pointer[work.Owner]
+	// spareProbe is set while a health check of the connection is open that did not fit into its pool.
+	spareProbe atomic.Bool
 
 	mu sync.Mutex
 	// lingering has the calls whose handlers have returned, but whose responses are still in gRPC's queue. It is nil
@@ -206,7 +208,8 @@ func (t *connTable) insert(c *conn) (victim *conn) {
 }
 
 // assign makes a verified caller the owner of a connection, unless the connection has an owner. It
-// returns an error if the caller's share of connections is used up.
+// returns an error if the caller's share of connections is used up. If the other callers of its owner have left it no
+// connection at all, this one stays anonymous instead. Otherwise a few accounts could lock out their administrator.
 func (t *connTable) assign(c *conn, owner work.Owner) error {
 	if c.owner.Load() != nil {
 		return nil
@@ -217,6 +220,9 @@ func (t *connTable) assign(c *conn, owner work.Owner) error {
 		return nil
 	}
 	if err := t.clients.take(owner, 1); err != nil {
+		if _, held := t.clients.Held(owner); held == 0 && owner.Caller != "" {
+			return nil
+		}
 		return err
 	}
 	t.removeAnonymousLocked(c)

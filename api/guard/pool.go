@@ -12,18 +12,25 @@ type pool struct {
 	// questionBytes and writeBytes are the two budgets for requests. See method.isQuestion.
 	questionBytes, writeBytes *budget
 	responseBytes             *budget
+	unfinished                unfinishedTable
 }
 
-// pools holds the four pools of a server.
+// pools holds the pools of a server.
 type pools struct {
 	// clients is for callers with verified credentials. On a server without authentication, each address
 	// counts as such a caller.
 	clients *pool
-	// In the other pools, each address has a share.
+	// In these pools, each address has a share.
 	anonymous *pool
 	logins    *pool
-	probes    *pool
+	// probes is for the streams of the health service.
+	probes *pool
+	// health is for probes that are answered at once. They all belong to healthOwner.
+	health *pool
 }
+
+// healthOwner is the owner of all calls in pools.health. So the oldest unfinished one makes way, whatever its address.
+var healthOwner = work.Owner{Kind: "pool", Name: "health"}
 
 // These are values of Usage.Limit.
 const (
@@ -44,6 +51,7 @@ func newPools(c Config) pools {
 		anonymous: newPool("anonymous", c, otherPoolDivisor, work.AddressPart),
 		logins:    newPool("logins", c, otherPoolDivisor, work.AddressPart),
 		probes:    newPool("probes", c, otherPoolDivisor, work.AddressPart),
+		health:    newPool("health", c, otherPoolDivisor, work.OwnerPart),
 	}
 }
 
@@ -54,6 +62,7 @@ func newPool(poolName string, c Config, divisor int, part work.Part) *pool {
 	}
 	p := &pool{
 		name:          poolName,
+		unfinished:    unfinishedTable{oldest: map[work.Owner]*call{}},
 		requests:      newBudget("requests", apierr.TooManyRequests, c.MaxRequests),
 		reads:         newBudget(LimitReads, apierr.TooManyReads, c.MaxReads),
 		streams:       newBudget(LimitStreams, apierr.TooManyStreams, c.MaxStreams),

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -30,7 +31,7 @@ var errArrivalTimeout = &authz.Error{Reason: apierr.DeadlineExceeded, Message: "
 func (c *call) receiveSingle(into any) error {
 	// A timer is expensive, so a known caller without a slot gets none here. Until a large message is
 	// announced, such a call holds only an open request.
-	if c.slots != nil || c.pool != c.server.pools.clients {
+	if c.pool.slots(c.method) != nil || c.pool != c.server.pools.clients {
 		defer c.startArrivalTimer().Stop()
 	}
 	_, err := c.receive(into)
@@ -51,20 +52,20 @@ func (c *call) receive(into any) (held int64, err error) {
 	if c.method.isUpload {
 		defer c.task.Suspend().Resume(c)
 	}
-	if err := c.transport.ReadMessageHeader(c.frameHeader[:]); err != nil {
-		return 0, transportError(err)
+	isUnfinished := c.protocol == protocolGRPC && !c.hasReceived
+	c.hasReceived = true
+	if isUnfinished {
+		c.pool.unfinished.add(c)
 	}
-	isCompressed := c.frameHeader[0] != 0
-	size := int(min(binary.BigEndian.Uint32(c.frameHeader[1:]), math.MaxInt32))
-	held, err = c.holdRequest(0, size, c.method.IsStream)
-	if err != nil {
-		return 0, err
+	data, isCompressed, held, err := c.readFrame()
+	if isUnfinished {
+		err = cmp.Or(c.pool.unfinished.remove(c), err)
 	}
-	data, err := c.readMessage(size)
+	defer data.Free()
 	if err != nil {
 		return held, err
 	}
-	defer data.Free()
+	size := data.Len()
 	if !isCompressed && size < work.LargeMessage && c.method.Kind == KindLongStream {
 		// A task of its own would cost more than decoding this message.
 		return held, c.decode(data, into)
@@ -101,6 +102,21 @@ func (c *call) receive(into any) (held int64, err error) {
 	message := mem.BufferSlice{mem.SliceBuffer(expanded)}
 	c.chargeEarly(t, message)
 	return c.holdAndDecode(t, message, held, into)
+}
+
+// readFrame reads the next message as it was sent. held is what the call now holds of the byte budget for it.
+func (c *call) readFrame() (data mem.BufferSlice, isCompressed bool, held int64, err error) {
+	if err := c.transport.ReadMessageHeader(c.frameHeader[:]); err != nil {
+		return nil, false, 0, transportError(err)
+	}
+	isCompressed = c.frameHeader[0] != 0
+	size := int(min(binary.BigEndian.Uint32(c.frameHeader[1:]), math.MaxInt32))
+	held, err = c.holdRequest(0, size, c.method.IsStream)
+	if err != nil {
+		return nil, false, 0, err
+	}
+	data, err = c.readMessage(size)
+	return data, isCompressed, held, err
 }
 
 // readMessage reads the size bytes of a message. If the method takes only one message, readMessage also
@@ -174,7 +190,7 @@ func (c *call) raiseRequest(ctx context.Context, held int64, size int, mayWait b
 	case wanted <= held:
 		return held, nil
 	case !mayWait:
-		if err := budget.take(c.owner, wanted-held); err != nil {
+		if err := c.take(budget, wanted-held); err != nil {
 			return held, err
 		}
 		return wanted, c.keepRequest(wanted - held)
@@ -193,7 +209,7 @@ func (c *call) raiseRequest(ctx context.Context, held int64, size int, mayWait b
 func (c *call) keepRequest(n int64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.hasEnded { // another goroutine of the handler was still receiving
+	if c.isRequestReleased { // the call has made way, or another goroutine of the handler was still receiving
 		c.pool.requestBytes(c.method).Release(c.owner, n)
 		return context.Canceled
 	}
@@ -213,10 +229,10 @@ func (c *call) releaseRequest(held int64) {
 func (c *call) forgetRequest(held int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.hasEnded {
+	if !c.isRequestReleased {
 		c.requestBytes -= held
 	}
-	return !c.hasEnded
+	return !c.isRequestReleased
 }
 
 // holdAndDecode counts the values of a message for which the call holds held bytes, and decodes it as a part of

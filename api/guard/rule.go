@@ -77,7 +77,7 @@ const (
 	// AuthLogin is for methods that exchange credentials in the request for a token. Logins have their
 	// own pool.
 	AuthLogin
-	// AuthProbe is for health checks, which need no credentials and have their own pool.
+	// AuthProbe is for health checks, which need no credentials. Only their streams can be refused.
 	AuthProbe
 )
 

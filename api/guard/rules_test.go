@@ -219,16 +219,26 @@ func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 			write(t, c, fmt.Sprintf("POST /json/do HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer greedy\r\nContent-Length: %d\r\n\r\n", limit*3/8))
 			return c
 		}
-		announce()
-		announce()
-		harness.Eventually(t, "its share is used", func() bool { return s.pools.clients.writeBytes.usage().Used == limit*3/4 })
-		got, err := http.ReadResponse(bufio.NewReader(announce()), nil)
+		var conns []net.Conn
+		for i := range uint64(3) {
+			conns = append(conns, announce())
+			harness.Eventually(t, "the request is unfinished", func() bool {
+				table := &s.pools.clients.unfinished
+				table.mu.Lock()
+				defer table.mu.Unlock()
+				return table.added == i+1
+			})
+		}
+		if got := s.pools.clients.writeBytes.usage().Used; got != limit*3/4 {
+			t.Errorf("got %d bytes in use, want the caller's share of %d", got, limit*3/4)
+		}
+		got, err := http.ReadResponse(bufio.NewReader(conns[0]), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer got.Body.Close()
 		if got.StatusCode != http.StatusTooManyRequests {
-			t.Errorf("above the caller's share: got status %d, want 429", got.StatusCode)
+			t.Errorf("the oldest request, which has had to make way: got status %d, want 429", got.StatusCode)
 		}
 		if got := protocols["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer other"}, bytes: 150 << 10}); got != "" {
 			t.Errorf("another caller: got %q, want success", got)

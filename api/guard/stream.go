@@ -135,7 +135,10 @@ func (c *call) startWatchdog() (stop func()) {
 const abortGrace = 50 * time.Millisecond
 
 // abort ends a call with err, regardless of what its handler returns.
-func (c *call) abort(err *authz.Error) {
+func (c *call) abort(err *authz.Error) { c.abortAfter(abortGrace, err) }
+
+// abortAfter works like abort, and gives the handler the time grace to return by itself.
+func (c *call) abortAfter(grace time.Duration, err *authz.Error) {
 	// UNAVAILABLE would tell the client that nothing was written, but part of an upload may have been.
 	if c.method.isUpload && err.Code() == apierr.CodeUnavailable {
 		err = &authz.Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown, because " + err.Message}
@@ -147,7 +150,7 @@ func (c *call) abort(err *authz.Error) {
 		c.cancel(err)
 	}
 	// gRPC releases a handler that is blocked in Send or Recv only when the stream has a status.
-	time.AfterFunc(abortGrace, func() {
+	time.AfterFunc(grace, func() {
 		c.mu.Lock()
 		hasEnded := c.hasEnded
 		// An odd count means that a send is in progress. An expired deadline interrupts it.

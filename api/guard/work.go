@@ -26,7 +26,7 @@ const hugeMessage = 256 << 10
 // nothing delays them.
 func (c *call) beginWork(size int) *work.Task {
 	switch {
-	case c.pool == c.server.pools.probes:
+	case c.pool == c.server.pools.probes, c.pool == c.server.pools.health:
 		return nil
 	case c.method.Kind == KindLongStream:
 		t := new(work.Task)

@@ -173,6 +173,14 @@ func (b *Budget) Used() int64 {
 	return used
 }
 
+// Held returns what all callers of an owner hold together, and what the given one of them holds. For an owner without a
+// caller, the two are equal.
+func (b *Budget) Held(owner Owner) (whole, held int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.held[owner.Whole()], b.held[owner]
+}
+
 // Largest returns the owner that holds the most, and how much that is.
 func (b *Budget) Largest() (largest Owner, most int64) {
 	b.mu.Lock()
