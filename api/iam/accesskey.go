@@ -15,8 +15,8 @@ type accessKeyService struct{ *interceptor }
 
 func (s accessKeyService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.awscompatibility.AccessKeyService", "yandex/cloud/iam/v1/awscompatibility/access_key_service.proto",
-		rpc("List", s.list), rpc("Get", s.get), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
-		rpc("ListOperations", s.listOperations))
+		quickRPC("List", s.list), quickRPC("Get", s.get), writeRPC("Create", s.create), writeRPC("Update", s.update), writeRPC("Delete", s.delete),
+		quickRPC("ListOperations", s.listOperations))
 }
 
 func (s accessKeyService) get(ctx context.Context, call *core.Call, r *awscompatibility.GetAccessKeyRequest) (*awscompatibility.AccessKey, error) {
@@ -71,7 +71,7 @@ type temporaryKeyService struct{ *interceptor }
 
 func (s temporaryKeyService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.awscompatibility.TemporaryAccessKeyService", "yandex/cloud/iam/v1/awscompatibility/temporary_access_key_service.proto",
-		rpc("CreateEphemeral", s.createEphemeral))
+		writeRPC("CreateEphemeral", s.createEphemeral))
 }
 
 func (s temporaryKeyService) createEphemeral(

@@ -15,8 +15,8 @@ type accountService struct{ *interceptor }
 func (s accountService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.ServiceAccountService", "yandex/cloud/iam/v1/service_account_service.proto",
 		append(s.bindings(core.ServiceAccountKind),
-			rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
-			rpc("ListOperations", s.listOperations), rpc("Suspend", s.suspend), rpc("Reactivate", s.reactivate),
+			quickRPC("Get", s.get), quickRPC("List", s.list), writeRPC("Create", s.create), writeRPC("Update", s.update), writeRPC("Delete", s.delete),
+			quickRPC("ListOperations", s.listOperations), writeRPC("Suspend", s.suspend), writeRPC("Reactivate", s.reactivate),
 		)...)
 }
 

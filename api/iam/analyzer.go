@@ -11,7 +11,7 @@ import (
 // analyzer returns the service iam.v1.AccessAnalyzerService, which lists a subject's access bindings.
 func (ic *interceptor) analyzer() Mounted {
 	return ic.service("yandex.cloud.iam.v1.AccessAnalyzerService", "yandex/cloud/iam/v1/access_analyzer_service.proto",
-		rpc("ListSubjectAccessBindings", func(
+		readRPC("ListSubjectAccessBindings", func(
 			ctx context.Context, call *core.Call, r *iamv1.ListSubjectAccessBindingsRequest,
 		) (*iamv1.ListSubjectAccessBindingsResponse, error) {
 			found, next, err := ic.iam.SubjectBindings(ctx, call, r.GetSubjectId(), r.GetOrganizationId(), pageIn(r))

@@ -15,8 +15,8 @@ type apiKeyService struct{ *interceptor }
 
 func (s apiKeyService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.ApiKeyService", "yandex/cloud/iam/v1/api_key_service.proto",
-		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
-		rpc("ListOperations", s.listOperations), rpc("ListScopes", s.listScopes))
+		quickRPC("Get", s.get), quickRPC("List", s.list), writeRPC("Create", s.create), writeRPC("Update", s.update), writeRPC("Delete", s.delete),
+		quickRPC("ListOperations", s.listOperations), quickRPC("ListScopes", s.listScopes))
 }
 
 func (s apiKeyService) get(ctx context.Context, call *core.Call, r *iamv1.GetApiKeyRequest) (*iamv1.ApiKey, error) {

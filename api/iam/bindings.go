@@ -14,14 +14,14 @@ import (
 func (ic *interceptor) bindings(kind string) []method {
 	resource := func(id string) core.Resource { return core.Resource{Kind: kind, ID: id} }
 	return []method{
-		rpc("ListAccessBindings", func(ctx context.Context, call *core.Call, r *access.ListAccessBindingsRequest) (*access.ListAccessBindingsResponse, error) {
+		quickRPC("ListAccessBindings", func(ctx context.Context, call *core.Call, r *access.ListAccessBindingsRequest) (*access.ListAccessBindingsResponse, error) {
 			found, next, err := ic.iam.Bindings(ctx, call, resource(r.GetResourceId()), pageIn(r))
 			return &access.ListAccessBindingsResponse{AccessBindings: mapSlice(found, protoBinding), NextPageToken: next}, err
 		}),
-		rpc(setBindings, func(ctx context.Context, call *core.Call, r *access.SetAccessBindingsRequest) (*operation.Operation, error) {
+		writeRPC(setBindings, func(ctx context.Context, call *core.Call, r *access.SetAccessBindingsRequest) (*operation.Operation, error) {
 			return operationOf(ic.iam.SetBindings(ctx, call, resource(r.GetResourceId()), mapSlice(r.GetAccessBindings(), bindingOf)))
 		}),
-		rpc(updateBindings, func(ctx context.Context, call *core.Call, r *access.UpdateAccessBindingsRequest) (*operation.Operation, error) {
+		writeRPC(updateBindings, func(ctx context.Context, call *core.Call, r *access.UpdateAccessBindingsRequest) (*operation.Operation, error) {
 			return operationOf(ic.iam.UpdateBindings(ctx, call, resource(r.GetResourceId()), mapSlice(r.GetAccessBindingDeltas(), deltaOf)))
 		}),
 	}

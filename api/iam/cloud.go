@@ -21,8 +21,8 @@ type cloudService struct{ *interceptor }
 
 func (s cloudService) mounted() Mounted {
 	methods := append(s.bindings(core.CloudKind),
-		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
-		rpc("ListOperations", s.listOperations))
+		quickRPC("Get", s.get), quickRPC("List", s.list), writeRPC("Create", s.create), writeRPC("Update", s.update), writeRPC("Delete", s.delete),
+		quickRPC("ListOperations", s.listOperations))
 	return s.service("yandex.cloud.resourcemanager.v1.CloudService", "yandex/cloud/resourcemanager/v1/cloud_service.proto",
 		append(methods, unsupported(noPolicies, policyMethods...)...)...)
 }

@@ -21,7 +21,7 @@ import (
 func (ic *interceptor) endpoints(public string) Mounted {
 	ids := endpointIDs()
 	return ic.service("yandex.cloud.endpoint.ApiEndpointService", "yandex/cloud/endpoint/api_endpoint_service.proto",
-		withoutAuth(rpc("Get", func(ctx context.Context, _ *core.Call, r *endpoint.GetApiEndpointRequest) (*endpoint.ApiEndpoint, error) {
+		withoutAuth(quickRPC("Get", func(ctx context.Context, _ *core.Call, r *endpoint.GetApiEndpointRequest) (*endpoint.ApiEndpoint, error) {
 			id := r.GetApiEndpointId()
 			if !slices.Contains(ids, id) {
 				return nil, &authz.Error{Reason: apierr.EndpointNotFound, Field: "api_endpoint_id", Value: id,
@@ -30,7 +30,7 @@ func (ic *interceptor) endpoints(public string) Mounted {
 			address, err := endpointAddress(ctx, public)
 			return &endpoint.ApiEndpoint{Id: id, Address: address}, err
 		})),
-		withoutAuth(rpc("List", func(ctx context.Context, _ *core.Call, _ *endpoint.ListApiEndpointsRequest) (*endpoint.ListApiEndpointsResponse, error) {
+		withoutAuth(quickRPC("List", func(ctx context.Context, _ *core.Call, _ *endpoint.ListApiEndpointsRequest) (*endpoint.ListApiEndpointsResponse, error) {
 			address, err := endpointAddress(ctx, public)
 			endpoints := mapSlice(ids, func(id string) *endpoint.ApiEndpoint { return &endpoint.ApiEndpoint{Id: id, Address: address} })
 			return &endpoint.ListApiEndpointsResponse{Endpoints: endpoints}, err

@@ -14,7 +14,7 @@ type federatedCredentialService struct{ *interceptor }
 
 func (s federatedCredentialService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.workload.FederatedCredentialService", "yandex/cloud/iam/v1/workload/federated_credential_service.proto",
-		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Delete", s.delete))
+		quickRPC("Get", s.get), quickRPC("List", s.list), writeRPC("Create", s.create), writeRPC("Delete", s.delete))
 }
 
 func (s federatedCredentialService) get(

@@ -22,9 +22,9 @@ type federationService struct{ *interceptor }
 
 func (s federationService) mounted() Mounted {
 	methods := []method{
-		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
-		rpc("ListOperations", s.listOperations), rpc("ListUserAccounts", s.listUsers), rpc("AddUserAccounts", s.addUsers),
-		rpc("DeleteUserAccounts", s.deleteUsers), rpc("SuspendUserAccounts", s.suspendUsers), rpc("ReactivateUserAccounts", s.reactivateUsers),
+		quickRPC("Get", s.get), quickRPC("List", s.list), writeRPC("Create", s.create), writeRPC("Update", s.update), writeRPC("Delete", s.delete),
+		quickRPC("ListOperations", s.listOperations), quickRPC("ListUserAccounts", s.listUsers), writeRPC("AddUserAccounts", s.addUsers),
+		writeRPC("DeleteUserAccounts", s.deleteUsers), writeRPC("SuspendUserAccounts", s.suspendUsers), writeRPC("ReactivateUserAccounts", s.reactivateUsers),
 	}
 	return s.service("yandex.cloud.organizationmanager.v1.saml.FederationService", "yandex/cloud/organizationmanager/v1/saml/federation_service.proto",
 		append(methods, unsupported(noDomains, "GetDomain", "ListDomains", "AddDomain", "ValidateDomain", "DeleteDomain")...)...)

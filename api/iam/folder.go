@@ -14,8 +14,8 @@ type folderService struct{ *interceptor }
 
 func (s folderService) mounted() Mounted {
 	methods := append(s.bindings(core.FolderKind),
-		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
-		rpc("ListOperations", s.listOperations))
+		quickRPC("Get", s.get), quickRPC("List", s.list), writeRPC("Create", s.create), writeRPC("Update", s.update), writeRPC("Delete", s.delete),
+		quickRPC("ListOperations", s.listOperations))
 	return s.service("yandex.cloud.resourcemanager.v1.FolderService", "yandex/cloud/resourcemanager/v1/folder_service.proto",
 		append(methods, unsupported(noPolicies, policyMethods...)...)...)
 }

@@ -19,9 +19,9 @@ type groupService struct{ *interceptor }
 
 func (s groupService) mounted() Mounted {
 	methods := append(s.bindings(core.GroupKind),
-		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
-		rpc("ListOperations", s.listOperations), rpc("ListMembers", s.listMembers), rpc("UpdateMembers", s.updateMembers),
-		rpc("ListEffective", s.listEffective))
+		quickRPC("Get", s.get), quickRPC("List", s.list), writeRPC("Create", s.create), writeRPC("Update", s.update), writeRPC("Delete", s.delete),
+		quickRPC("ListOperations", s.listOperations), quickRPC("ListMembers", s.listMembers), writeRPC("UpdateMembers", s.updateMembers),
+		quickRPC("ListEffective", s.listEffective))
 	methods = append(methods, unsupported(noExternalGroups, "ResolveExternal", "ListExternal", "CreateExternal", "ConvertToExternal", "ConvertAllToBasic")...)
 	return s.service("yandex.cloud.organizationmanager.v1.GroupService", "yandex/cloud/organizationmanager/v1/group_service.proto", methods...)
 }

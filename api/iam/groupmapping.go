@@ -16,8 +16,8 @@ type groupMappingService struct{ *interceptor }
 
 func (s groupMappingService) mounted() Mounted {
 	return s.service("yandex.cloud.organizationmanager.v1.GroupMappingService", "yandex/cloud/organizationmanager/v1/group_mapping_service.proto",
-		rpc("Get", s.get), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
-		rpc("ListItems", s.listItems), rpc("UpdateItems", s.updateItems))
+		quickRPC("Get", s.get), writeRPC("Create", s.create), writeRPC("Update", s.update), writeRPC("Delete", s.delete),
+		quickRPC("ListItems", s.listItems), writeRPC("UpdateItems", s.updateItems))
 }
 
 func (s groupMappingService) get(ctx context.Context, call *core.Call, r *orgv1.GetGroupMappingRequest) (*orgv1.GetGroupMappingResponse, error) {

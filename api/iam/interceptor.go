@@ -4,8 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"log/slog"
-	"slices"
-	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -30,6 +28,8 @@ type interceptor struct {
 // A method is one RPC of a service that interceptor.service assembles without generated stubs.
 type method struct {
 	name string
+	// kind selects the limits of the method.
+	kind guard.Kind
 	// rules holds the constraints that a request must meet.
 	rules *rules
 	// newRequest returns an empty request message.
@@ -46,15 +46,33 @@ type method struct {
 	unsupportedReason string
 }
 
-// rpc returns a method with the given name that is handled by do. Q is the request message, R is a
-// pointer to Q, and A is the response. By default, callers authenticate with an IAM token.
-func rpc[Q any, R interface {
+// A message is a pointer to the protobuf message Q.
+type message[Q any] interface {
 	*Q
 	proto.Message
-}, A proto.Message](name string, do func(context.Context, *core.Call, R) (A, error)) method {
+}
+
+// quickRPC returns a method that changes nothing, and reads one thing or one page.
+func quickRPC[Q any, R message[Q], A proto.Message](name string, do func(context.Context, *core.Call, R) (A, error)) method {
+	return rpc(guard.KindCheck, name, do)
+}
+
+// readRPC returns a method that changes nothing, and may search a whole organization.
+func readRPC[Q any, R message[Q], A proto.Message](name string, do func(context.Context, *core.Call, R) (A, error)) method {
+	return rpc(guard.KindRead, name, do)
+}
+
+// writeRPC returns a method that changes something or issues a credential.
+func writeRPC[Q any, R message[Q], A proto.Message](name string, do func(context.Context, *core.Call, R) (A, error)) method {
+	return rpc(guard.KindWrite, name, do)
+}
+
+// rpc returns a method with the given name that is handled by do. R is the request, and A is the response.
+// By default, callers authenticate with an IAM token.
+func rpc[Q any, R message[Q], A proto.Message](kind guard.Kind, name string, do func(context.Context, *core.Call, R) (A, error)) method {
 	request := R(new(Q)).ProtoReflect().Descriptor()
 	return method{
-		name: name, auth: guard.AuthFrontDoor, rules: rulesOf(request), hasSecrets: hasSecrets(request),
+		name: name, kind: kind, auth: guard.AuthFrontDoor, rules: rulesOf(request), hasSecrets: hasSecrets(request),
 		newRequest: func() proto.Message { return R(new(Q)) },
 		handle: func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error) {
 			return do(ctx, call, r.(R))
@@ -75,21 +93,11 @@ func asLogin(m method) method {
 	return m
 }
 
-// rule returns the rule that package guard enforces for m. The name of the method tells whether it
-// only reads.
-func (m *method) rule() guard.Rule {
-	otherReads := []string{"Why", "Who", "What", "SearchSubjects", "ResolveName"}
-	if strings.HasPrefix(m.name, "Get") || strings.HasPrefix(m.name, "List") || slices.Contains(otherReads, m.name) {
-		return guard.Rule{Kind: guard.KindCheck, Auth: m.auth}
-	}
-	return guard.Rule{Kind: guard.KindWrite, Auth: m.auth}
-}
-
 // unsupported returns methods with the given names that fail with UNIMPLEMENTED and the message why.
 func unsupported(why string, names ...string) []method {
 	var out []method
 	for _, name := range names {
-		out = append(out, method{name: name, auth: guard.AuthFrontDoor, unsupportedReason: why})
+		out = append(out, method{name: name, kind: guard.KindCheck, auth: guard.AuthFrontDoor, unsupportedReason: why})
 	}
 	return out
 }
@@ -99,7 +107,7 @@ func (ic *interceptor) service(name, file string, methods ...method) Mounted {
 	desc := &grpc.ServiceDesc{ServiceName: name, HandlerType: (*any)(nil), Metadata: file}
 	rules := guard.Rules{}
 	for _, m := range methods {
-		rules[m.name] = m.rule()
+		rules[m.name] = guard.Rule{Kind: m.kind, Auth: m.auth}
 		fullMethod := "/" + name + "/" + m.name
 		desc.Methods = append(desc.Methods, grpc.MethodDesc{
 			MethodName: m.name,

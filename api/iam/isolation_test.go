@@ -43,11 +43,12 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 	})
 	calls := w.calls(t)
 	names := slices.Sorted(maps.Keys(calls))
+	kinds := declaredMethodKinds()
 	reads := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		service, rpc, _ := strings.Cut(name[1:], "/")
 		isIAM := strings.HasPrefix(service, "yandex.") && !isBindingOnly(service) || service == "pemba.iam.v1.AdminService"
 		// ListAuditEvents is left out, because it is expected to show the refused calls.
-		return !isIAM || (&method{name: rpc}).rule().Kind != guard.KindCheck || rpc == "ListAuditEvents"
+		return !isIAM || kinds[name] == guard.KindWrite || rpc == "ListAuditEvents"
 	})
 	answers := func() map[string]string {
 		w.fields = ours
@@ -195,5 +196,25 @@ func TestIsolation_NoTokenAnswerDependsOnAnotherOrganization(t *testing.T) {
 	alone := observe(false)
 	if diff := gocmp.Diff(alone, observe(true)); diff != "" || !strings.HasPrefix(alone[1], "200") {
 		t.Errorf("got %q alone, want a sign-in and a refresh (-alone +beside another organization):\n%s", alone, diff)
+	}
+}
+
+// declaredMethodKinds returns the kind of each method of the IAM, by its full name.
+func declaredMethodKinds() map[string]guard.Kind {
+	kinds := map[string]guard.Kind{}
+	for _, service := range append(Vendor(Config{}), Own(Config{})...) {
+		for name, rule := range service.Rules {
+			kinds["/"+service.Desc.ServiceName+"/"+name] = rule.Kind
+		}
+	}
+	return kinds
+}
+
+func TestKinds_ASearchOfAWholeOrganizationIsNoQuickCheck(t *testing.T) {
+	kinds := declaredMethodKinds()
+	for name, want := range map[string]guard.Kind{"ListFindings": guard.KindRead, "Who": guard.KindRead, "GetUser": guard.KindCheck, "AddUser": guard.KindWrite} {
+		if got := kinds["/pemba.iam.v1.AdminService/"+name]; got != want {
+			t.Errorf("%s: got the kind %d, want %d", name, got, want)
+		}
 	}
 }

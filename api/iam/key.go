@@ -14,8 +14,8 @@ type keyService struct{ *interceptor }
 
 func (s keyService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.KeyService", "yandex/cloud/iam/v1/key_service.proto",
-		rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete),
-		rpc("ListOperations", s.listOperations))
+		quickRPC("Get", s.get), quickRPC("List", s.list), writeRPC("Create", s.create), writeRPC("Update", s.update), writeRPC("Delete", s.delete),
+		quickRPC("ListOperations", s.listOperations))
 }
 
 func (s keyService) get(ctx context.Context, call *core.Call, r *iamv1.GetKeyRequest) (*iamv1.Key, error) {

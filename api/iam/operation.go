@@ -19,10 +19,10 @@ import (
 // operations returns the service operation.OperationService, which gets and cancels operations.
 func (ic *interceptor) operations() Mounted {
 	return ic.service("yandex.cloud.operation.OperationService", "yandex/cloud/operation/operation_service.proto",
-		rpc("Get", func(ctx context.Context, call *core.Call, r *operation.GetOperationRequest) (*operation.Operation, error) {
+		quickRPC("Get", func(ctx context.Context, call *core.Call, r *operation.GetOperationRequest) (*operation.Operation, error) {
 			return operationOf(ic.iam.Operation(ctx, call, r.GetOperationId()))
 		}),
-		rpc("Cancel", func(ctx context.Context, call *core.Call, r *operation.CancelOperationRequest) (*operation.Operation, error) {
+		writeRPC("Cancel", func(ctx context.Context, call *core.Call, r *operation.CancelOperationRequest) (*operation.Operation, error) {
 			return operationOf(ic.iam.CancelOperation(ctx, call, r.GetOperationId()))
 		}),
 	)

@@ -14,7 +14,7 @@ type organizationService struct{ *interceptor }
 
 func (s organizationService) mounted() Mounted {
 	methods := append(s.bindings(core.OrganizationKind),
-		rpc("Get", s.get), rpc("List", s.list), rpc("Update", s.update), rpc("ListOperations", s.listOperations))
+		quickRPC("Get", s.get), quickRPC("List", s.list), writeRPC("Update", s.update), quickRPC("ListOperations", s.listOperations))
 	return s.service("yandex.cloud.organizationmanager.v1.OrganizationService", "yandex/cloud/organizationmanager/v1/organization_service.proto",
 		append(methods, unsupported(noPolicies, policyMethods...)...)...)
 }

@@ -16,7 +16,7 @@ type quotaService struct{ *interceptor }
 
 func (s quotaService) mounted() Mounted {
 	return s.service("yandex.cloud.quotamanager.v1.QuotaLimitService", "yandex/cloud/quotamanager/v1/quota_limit_service.proto",
-		rpc("Get", s.get), rpc("List", s.list), rpc("ListServices", s.listServices))
+		quickRPC("Get", s.get), quickRPC("List", s.list), quickRPC("ListServices", s.listServices))
 }
 
 func quotaResource(r *quotav1.Resource) core.Resource {

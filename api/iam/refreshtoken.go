@@ -15,7 +15,7 @@ type refreshTokenService struct{ *interceptor }
 
 func (s refreshTokenService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.RefreshTokenService", "yandex/cloud/iam/v1/refresh_token_service.proto",
-		rpc("List", s.list), rpc("Revoke", s.revoke))
+		quickRPC("List", s.list), writeRPC("Revoke", s.revoke))
 }
 
 func (s refreshTokenService) list(ctx context.Context, call *core.Call, r *iamv1.ListRefreshTokensRequest) (*iamv1.ListRefreshTokensResponse, error) {

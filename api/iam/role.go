@@ -13,7 +13,7 @@ import (
 type roleService struct{ *interceptor }
 
 func (s roleService) mounted() Mounted {
-	return s.service("yandex.cloud.iam.v1.RoleService", "yandex/cloud/iam/v1/role_service.proto", rpc("Get", s.get), rpc("List", s.list))
+	return s.service("yandex.cloud.iam.v1.RoleService", "yandex/cloud/iam/v1/role_service.proto", quickRPC("Get", s.get), quickRPC("List", s.list))
 }
 
 func (s roleService) get(ctx context.Context, call *core.Call, r *iamv1.GetRoleRequest) (*iamv1.Role, error) {

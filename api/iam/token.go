@@ -15,7 +15,7 @@ type tokenService struct{ *interceptor }
 
 func (s tokenService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.IamTokenService", "yandex/cloud/iam/v1/iam_token_service.proto",
-		asLogin(rpc("Create", s.create)), rpc("CreateForServiceAccount", s.createFor), asLogin(rpc("Revoke", s.revoke)))
+		asLogin(writeRPC("Create", s.create)), writeRPC("CreateForServiceAccount", s.createFor), asLogin(writeRPC("Revoke", s.revoke)))
 }
 
 func (s tokenService) create(ctx context.Context, call *core.Call, r *iamv1.CreateIamTokenRequest) (*iamv1.CreateIamTokenResponse, error) {

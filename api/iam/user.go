@@ -17,11 +17,11 @@ type userService struct{ *interceptor }
 
 func (s userService) mounted() []Mounted {
 	return []Mounted{
-		s.service("yandex.cloud.iam.v1.UserAccountService", "yandex/cloud/iam/v1/user_account_service.proto", rpc("Get", s.get)),
+		s.service("yandex.cloud.iam.v1.UserAccountService", "yandex/cloud/iam/v1/user_account_service.proto", quickRPC("Get", s.get)),
 		s.service("yandex.cloud.iam.v1.YandexPassportUserAccountService", "yandex/cloud/iam/v1/yandex_passport_user_account_service.proto",
-			rpc("GetByLogin", s.getByLogin)),
+			quickRPC("GetByLogin", s.getByLogin)),
 		s.service("yandex.cloud.organizationmanager.v1.UserService", "yandex/cloud/organizationmanager/v1/user_service.proto",
-			rpc("ListMembers", s.listMembers), rpc("DeleteMembership", s.deleteMembership)),
+			quickRPC("ListMembers", s.listMembers), writeRPC("DeleteMembership", s.deleteMembership)),
 	}
 }
 

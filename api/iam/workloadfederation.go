@@ -15,7 +15,7 @@ type workloadFederationService struct{ *interceptor }
 func (s workloadFederationService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.workload.oidc.FederationService", "yandex/cloud/iam/v1/workload/oidc/federation_service.proto",
 		append(s.bindings(core.WorkloadFederationKind),
-			rpc("Get", s.get), rpc("List", s.list), rpc("Create", s.create), rpc("Update", s.update), rpc("Delete", s.delete))...)
+			quickRPC("Get", s.get), quickRPC("List", s.list), writeRPC("Create", s.create), writeRPC("Update", s.update), writeRPC("Delete", s.delete))...)
 }
 
 func (s workloadFederationService) get(ctx context.Context, call *core.Call, r *oidcv1.GetFederationRequest) (*oidcv1.Federation, error) {
