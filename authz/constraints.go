@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/constraint"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -52,6 +53,16 @@ func constraintChangeAt(v store.View, requested *Constraints) (constraintChange,
 		return constraintChange{}, err
 	}
 	return newConstraintChange(old, requested)
+}
+
+// permittedConstraintChangeAt works like constraintChangeAt, for a write. Removing or changing a constraint needs the scope
+// tenant, so that the key of a deployment cannot lift the rules that it must obey.
+func permittedConstraintChangeAt(ctx context.Context, v store.View, requested *Constraints) (constraintChange, error) {
+	change, err := constraintChangeAt(v, requested)
+	if err != nil || change.next.Includes(change.old) {
+		return change, err
+	}
+	return change, RightsOf(ctx).requireIn(tenantname.Name(v.Tenant()).Final(), ScopeTenant, "removing or changing a constraint")
 }
 
 func newConstraintChange(old Constraints, requested *Constraints) (constraintChange, error) {
@@ -101,7 +112,7 @@ func (s *standalone) prove(ctx context.Context, pause schema.Pauser, reserve res
 
 // howToChangeConstraints ends every refusal, so that nobody has to look it up in an emergency.
 const howToChangeConstraints = `correct the schema, or change the constraint: edit the output of "pemba schema read --yaml", ` +
-	`and write it with "pemba schema write FILE --allow constraints"`
+	`and write it with "pemba schema write FILE --allow constraints" and a key that has the scope tenant`
 
 // brokenConstraint returns the refusal for the first constraint that fails, or nil if none does.
 func brokenConstraint(results []ConstraintResult) *Error {

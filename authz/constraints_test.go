@@ -124,3 +124,20 @@ func TestSingle_HoldsForContextualTuples(t *testing.T) {
 		}
 	}
 }
+
+func TestConstraints_AreLiftedOnlyWithTheScopeTenant(t *testing.T) {
+	w := newWorld(t)
+	write := func(scopes Scopes, c *Constraints) error {
+		_, _, err := w.open().Schemas().Write(WithRights(t.Context(), &Rights{Scopes: scopes}), ann, WriteSchemaRequest{Source: projects, Constraints: c})
+		return err
+	}
+	w.wantReason(write(ScopeSchema, &Constraints{Single: projectConstraints.Single}), "")
+	w.wantReason(write(ScopeSchema, &projectConstraints), "")
+	w.wantReason(write(ScopeSchema, nil), "")
+	for _, lifted := range []Constraints{
+		{}, {Single: projectConstraints.Single}, {Single: projectConstraints.Single, Never: []string{"project: view - view"}},
+	} {
+		w.wantReason(write(ScopeSchema, &lifted), "MISSING_SCOPE")
+	}
+	w.wantReason(write(ScopeSchema|ScopeTenant, &Constraints{}), "")
+}

@@ -65,7 +65,7 @@ func (c *compiler) checkModel(ctx context.Context, m Model) (int64, error) {
 
 // addModel adds m to the change c, unless the constraints do not hold for it, or it breaks a sync. size is the result of checkModel.
 func (s *Store) addModel(ctx context.Context, c *modelChange, m Model, size int64) error {
-	constraints, err := constraintChangeAt(c.view, m.Constraints)
+	constraints, err := permittedConstraintChangeAt(ctx, c.view, m.Constraints)
 	if err != nil {
 		return err
 	}

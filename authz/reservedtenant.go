@@ -90,7 +90,7 @@ type ReservedView struct {
 
 // view returns the data that satisfies c. The tenant is opened once for all callers, so their rights are checked here.
 func (rt *ReservedTenant) view(ctx context.Context, c Consistency) (store.View, error) {
-	if rights := RightsOf(ctx); rights != nil && !rights.AsksIAM && !rights.Reaches(rt.tenant.name.stored) {
+	if !RightsOf(ctx).Reaches(rt.tenant.name.stored) {
 		hidden := *rt.tenant
 		hidden.name.stored = noTenant
 		return hidden.view(ctx, c)

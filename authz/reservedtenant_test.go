@@ -355,10 +355,10 @@ func TestReserved_ViewsCheckTheRightsOfEachCaller(t *testing.T) {
 	w := newWorld(t)
 	rt := newReservedTenant(t, w)
 	for rights, want := range map[*Rights]string{
-		{Tenants: []string{"*"}}:                "UNKNOWN_TENANT",
-		{Tenants: []string{"*"}, AsksIAM: true}: "",
-		{Tenants: []string{"_test"}}:            "",
-		{}:                                      "",
+		{Tenants: []string{"*"}}:                         "UNKNOWN_TENANT",
+		{Tenants: []string{"*"}, IsServiceAccount: true}: "UNKNOWN_TENANT",
+		{Tenants: []string{"_test"}}:                     "",
+		{}:                                               "",
 	} {
 		_, err := rt.View(WithRights(t.Context(), rights), Consistency{})
 		w.wantReason(err, want)

@@ -65,9 +65,8 @@ type Rights struct {
 	// Tenants, unless it is nil, restricts the caller to these tenants. Each element is a name or a
 	// pattern "PREFIX*". Patterns never match reserved tenants.
 	Tenants []string
-	// AsksIAM lets the caller use the IAM's own front door although Tenants does not name its reserved
-	// tenant. Unlike that name, it does not reveal the IAM's audit trail.
-	AsksIAM bool
+	// IsServiceAccount says that the rights are those of a service account of the IAM, and not from the keys file.
+	IsServiceAccount bool
 	// Default, if set, is the tenant that takes the place of DefaultTenant for this caller.
 	Default string
 	// MaxTenants, unless it is 0, lets the caller create a tenant only while it may use fewer than this number.
@@ -83,8 +82,8 @@ func (r *Rights) Equal(other *Rights) bool {
 	if r == nil || other == nil {
 		return r == other
 	}
-	return r.Scopes == other.Scopes && slices.Equal(r.Tenants, other.Tenants) && r.AsksIAM == other.AsksIAM && r.Default == other.Default &&
-		r.MaxTenants == other.MaxTenants && r.Expires.Equal(other.Expires) && r.Rate == other.Rate
+	return r.Scopes == other.Scopes && slices.Equal(r.Tenants, other.Tenants) && r.IsServiceAccount == other.IsServiceAccount &&
+		r.Default == other.Default && r.MaxTenants == other.MaxTenants && r.Expires.Equal(other.Expires) && r.Rate == other.Rate
 }
 
 // May reports whether the caller has all of the scopes.
@@ -102,9 +101,9 @@ func (r *Rights) requireIn(tenant string, need Scopes, what string) error {
 	missing := strings.Join((need &^ r.Scopes).Names(), ", ")
 	fix := `use another key, or add the scope to "may=" in the server's keys file`
 	switch {
-	case r.AsksIAM && need&ClusterScopes != 0:
+	case r.IsServiceAccount && need&ClusterScopes != 0:
 		fix = "use a key of the server, because a service account cannot have this scope"
-	case r.AsksIAM:
+	case r.IsServiceAccount:
 		fix = `have an operator add the scope with "pemba iam admin scope set"`
 	}
 	return &Error{Reason: apierr.MissingScope, Message: fmt.Sprintf("%s requires the scope %s, which the caller does not have", what, missing),

@@ -185,7 +185,7 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	if refusal := refuseForStore(v, r.Source, r.Constraints); refusal != nil {
 		return c, refusal
 	}
-	constraints, err := constraintChangeAt(v, r.Constraints)
+	constraints, err := permittedConstraintChangeAt(ctx, v, r.Constraints)
 	if err == nil {
 		err = next.prove(ctx, constraints.next)
 	}

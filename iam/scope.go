@@ -20,7 +20,8 @@ import (
 type ScopeGrant struct {
 	// Names holds the names of the scopes.
 	Names []string `json:"names,omitempty"`
-	// Tenants holds the names of the tenants in which the scopes apply.
+	// Tenants holds the names of the tenants in which the scopes apply. AccessService needs the IAM's own, which
+	// is also the default.
 	Tenants []string `json:"tenants,omitempty"`
 }
 
@@ -52,8 +53,8 @@ func (g ScopeGrant) normalized() (ScopeGrant, error) {
 		}
 	}
 	for _, name := range g.Tenants {
-		if !authz.ValidTenantPattern(name) || strings.HasSuffix(name, "*") || tenantname.Name(name).IsReserved() {
-			return g, invalid("tenants", name, "this is not the name of an ordinary tenant", "name each tenant; the scope check includes AccessService without _iam")
+		if !authz.ValidTenantPattern(name) || strings.HasSuffix(name, "*") || tenantname.Name(name).IsReserved() && name != Tenant {
+			return g, invalid("tenants", name, "this is not the name of an ordinary tenant", "name each tenant, and _iam for AccessService")
 		}
 	}
 	scopes := g.rights().Scopes
@@ -71,7 +72,7 @@ func (g ScopeGrant) normalized() (ScopeGrant, error) {
 
 // rights returns the rights that g gives. They are always limited to some tenants.
 func (g ScopeGrant) rights() *authz.Rights {
-	r := &authz.Rights{Tenants: g.Tenants, AsksIAM: true}
+	r := &authz.Rights{Tenants: g.Tenants, IsServiceAccount: true}
 	for _, name := range g.Names {
 		r.Scopes |= authz.ParseScope(name)
 	}
@@ -84,8 +85,8 @@ func (g ScopeGrant) rights() *authz.Rights {
 
 // includes reports whether g allows everything that other does.
 func (g ScopeGrant) includes(other ScopeGrant) bool {
-	r := g.rights()
-	return r.May(other.rights().Scopes) && !slices.ContainsFunc(other.Tenants, func(name string) bool { return !r.Reaches(name) })
+	has, wants := g.rights(), other.rights()
+	return other.IsZero() || has.May(wants.Scopes) && !slices.ContainsFunc(wants.Tenants, func(name string) bool { return !has.Reaches(name) })
 }
 
 // scopesOf returns the scopes of a subject. Only service accounts can have any.

@@ -43,7 +43,7 @@ func TestScopes_EndWithTheGrantTheKeyAndTheAccount(t *testing.T) {
 	s.wantRights("before the grant", call, "INVALID_TOKEN")
 	s.setScopes(service, ScopeGrant{Names: []string{"write", "check", "write"}, Tenants: []string{"b", "a", "b"}})
 	s.done(s.UpdateAccount(ctx, s.owner, AccountUpdate{ID: service.ID, About: About{Description: "x"}, Fields: []string{FieldDescription}}))
-	want := &authz.Rights{Scopes: authz.ScopeCheck | authz.ScopeWrite, Tenants: []string{"a", "b"}, AsksIAM: true}
+	want := &authz.Rights{Scopes: authz.ScopeCheck | authz.ScopeWrite, Tenants: []string{"a", "b"}, IsServiceAccount: true}
 	if _, got, err := s.TokenRights(call.Token); !want.Equal(got) {
 		t.Errorf("got %+v, %v, want %+v", got, err, want)
 	}
@@ -84,7 +84,7 @@ func TestScopes_AreOnlyForServiceAccountsAndByName(t *testing.T) {
 	}
 	for _, g := range []ScopeGrant{
 		{[]string{"cluster"}, []string{"shop"}}, {[]string{"check", "backup"}, []string{"shop"}}, {[]string{"all"}, []string{"shop"}},
-		{[]string{"check"}, []string{"*"}}, {[]string{"check"}, []string{"shop*"}}, {[]string{"audit"}, []string{Tenant}}, {[]string{"check"}, []string{""}},
+		{[]string{"check"}, []string{"*"}}, {[]string{"check"}, []string{"shop*"}}, {[]string{"audit"}, []string{"_pemba"}}, {[]string{"check"}, []string{""}},
 		{[]string{"audit"}, nil}, {nil, []string{"shop"}}, {[]string{"check"}, many},
 	} {
 		if _, err := s.SetAccountScopes(t.Context(), s.owner, s.AccountID, g); reason(err) != "INVALID_FIELD" {

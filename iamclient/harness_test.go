@@ -83,7 +83,7 @@ func openWorld(t *testing.T) *world {
 
 func (w *world) setScopes(scopes ...string) {
 	harness.Must(w.admin.SetAccountScopes(w.t.Context(),
-		&pb.SetAccountScopesRequest{ServiceAccountId: w.created.GetServiceAccountId(), Scopes: scopes, Tenants: []string{"default"}}))
+		&pb.SetAccountScopesRequest{ServiceAccountId: w.created.GetServiceAccountId(), Scopes: scopes, Tenants: []string{"default", "_iam"}}))
 }
 
 func (w *world) writeSchema(text string) {

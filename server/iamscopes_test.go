@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/iam/credential"
 	iampb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // A scopedNode is a conformanceNode with the tenants shop and other. Its key "token" is an IAM token of
@@ -85,12 +86,23 @@ func TestConformance_IAMTokensHaveOnlyTheirScopes(t *testing.T) {
 			t.Errorf("a check in %s: got %s, want %s", tenant, got, want)
 		}
 	}
-	answer, err := iampb.NewAccessServiceClient(n.conn).Authorize(n.token, &iampb.AuthorizeRequest{
-		Identity: &iampb.AuthorizeRequest_IamToken{IamToken: n.keys.of["token"]}, Permission: "resource-manager.folders.get",
-		ResourcePath: []*iampb.Resource{{Kind: "resource-manager.folder", Id: n.account.GetFolderId()}},
-	})
-	if answer.GetDecision() != pb.Decision_DECISION_ALLOWED {
-		t.Errorf("Authorize: got %v, %v, want allowed", answer, err)
+}
+
+// As a key does, an account that is limited to tenants needs _iam among them to ask about the bindings of others.
+func TestIAMTokens_AskTheIAMOnlyIfAnOperatorHasIncludedIt(t *testing.T) {
+	n := openScoped(t)
+	for tenants, want := range map[string]bool{"shop": false, "shop _iam": true, "": true} {
+		harness.Must(iampb.NewAdminServiceClient(n.conn).SetAccountScopes(n.token,
+			&iampb.SetAccountScopesRequest{ServiceAccountId: n.account.GetServiceAccountId(), Scopes: []string{"check"}, Tenants: strings.Fields(tenants)}))
+		answer, err := iampb.NewAccessServiceClient(n.conn).Authorize(n.token, &iampb.AuthorizeRequest{
+			Identity:     &iampb.AuthorizeRequest_Subject{Subject: &iampb.Subject{Type: "serviceAccount", Id: n.account.GetServiceAccountId()}},
+			Permission:   "resource-manager.folders.get",
+			ResourcePath: []*iampb.Resource{{Kind: "resource-manager.folder", Id: n.account.GetFolderId()}},
+		})
+		if (err == nil) != want || want && answer.GetDecision() != pb.Decision_DECISION_ALLOWED {
+			t.Errorf("with the tenants %q: got %v and %v, want an answer: %v", tenants, answer, err, want)
+		}
+		harness.Must(iampb.NewAdminServiceClient(n.conn).GetCaller(n.token, &iampb.GetCallerRequest{}))
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
@@ -24,14 +23,8 @@ func (s *Server) EndReadersOf(tenants []string, before time.Time) int {
 	return s.endReaders(before, func(c *call) bool {
 		// An eviction ends the watches and replica streams of its tenant, unless they are waiting for their clients.
 		isSending := c.sends.Load()%2 == 1
-		return (isSending || c.method.Kind != KindLongStream) && slices.ContainsFunc(tenants, c.reaches)
+		return (isSending || c.method.Kind != KindLongStream) && slices.ContainsFunc(tenants, c.caller.Rights.Reaches)
 	})
-}
-
-// reaches reports whether the caller may be reading a tenant.
-func (c *call) reaches(tenant string) bool {
-	r := c.caller.Rights
-	return r.Reaches(tenant) || r.AsksIAM && tenantname.Name(tenant).IsReserved()
 }
 
 func (s *Server) endReaders(before time.Time, isSelected func(*call) bool) (ended int) {

@@ -35,6 +35,12 @@ func (s Set) Equal(other Set) bool {
 	return slices.Equal(s.Single, other.Single) && slices.Equal(s.Never, other.Never)
 }
 
+// Includes reports whether s has every constraint of other. Both must be normalized.
+func (s Set) Includes(other Set) bool {
+	names := s.names()
+	return !slices.ContainsFunc(other.names(), func(name string) bool { return !slices.Contains(names, name) })
+}
+
 // CheckSize returns an error if s exceeds a limit.
 func (s Set) CheckSize() error {
 	if len(s.Never) > MaxInvariants || len(s.Single) > MaxSingle {

@@ -103,6 +103,7 @@ type WriteSchemaRequest struct {
 	// restrict access, so by default such a schema is refused.
 	AllowUnusedValues bool `protobuf:"varint,4,opt,name=allow_unused_values,json=allowUnusedValues,proto3" json:"allow_unused_values,omitempty"`
 	// If set, these replace the tenant's constraints, even if they are empty. By default, the tenant keeps its constraints.
+	// Removing or changing one needs the scope tenant, too.
 	Constraints   *Constraints `protobuf:"bytes,5,opt,name=constraints,proto3" json:"constraints,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -37,9 +37,9 @@ func newScopeSetCommand(env *cli.Env) *cobra.Command {
 	cmd := authenticatedCommand(env, arguments{accountArg}, &cobra.Command{
 		Use: "set --may SCOPES", Short: "Replace the scopes and tenants of a service account",
 		Long: `Replace the scopes and tenants of a service account. Its IAM tokens then work wherever a
-server key with these restrictions does. The scope check also allows Authenticate and
-Authorize, for all organizations. Users and groups cannot have scopes, because services
-receive their tokens and could replay them.
+server key with these restrictions does. With the scope check, the tenant _iam allows
+Authenticate and Authorize, for all organizations. Users and groups cannot have scopes,
+because services receive their tokens and could replay them.
 
 Only operators, the owners of the first organization, may do this. Afterwards, only they
 can create credentials for the account or act as it. The command lists the credentials
@@ -65,6 +65,6 @@ not know.`,
 		return cli.PrintText(env.Out, text)
 	})
 	cmd.Flags().StringSliceVar(&request.Scopes, "may", nil, "`SCOPES` of the account: some of check,read,write,schema,watch,tenant,audit; or none")
-	cmd.Flags().StringSliceVar(&request.Tenants, "tenants", nil, "`TENANTS` in which the scopes apply, by name (default none)")
+	cmd.Flags().StringSliceVar(&request.Tenants, "tenants", nil, "`TENANTS` in which the scopes apply, by name (default: only _iam, for the scope check)")
 	return requireFlags(cmd, "may")
 }

@@ -109,11 +109,12 @@ type SetAccountScopesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required.
 	ServiceAccountId string `protobuf:"bytes,1,opt,name=service_account_id,json=serviceAccountId,proto3" json:"service_account_id,omitempty"`
-	// Some of check, read, write, schema, watch, tenant and audit. The scope check also allows
-	// AccessService, for all organizations. If there are none, the account loses its scopes.
+	// Some of check, read, write, schema, watch, tenant and audit. If there are none, the account
+	// loses its scopes.
 	Scopes []string `protobuf:"bytes,2,rep,name=scopes,proto3" json:"scopes,omitempty"`
-	// Up to 100 names of tenants, which need not exist yet. Patterns and reserved names are refused.
-	// Required if there is a scope other than check.
+	// Up to 100 names of tenants, which need not exist yet. Patterns and reserved names are refused,
+	// except "_iam". With the scope check, that name allows AccessService, for all organizations. It
+	// is the default. Required if there is a scope other than check.
 	Tenants       []string `protobuf:"bytes,3,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
