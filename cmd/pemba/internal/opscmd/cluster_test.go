@@ -13,6 +13,18 @@ func TestHealthCriteria_CountsTheVoters(t *testing.T) {
 	}
 }
 
+// A rolling restart that ignores a problem must not stop the next voter before the last one has caught up.
+func TestHealthCriteria_WaitsForANodeWhoseProblemIsIgnored(t *testing.T) {
+	r := healthyStatus()
+	r.Problems = []*pb.Problem{{Cause: "disk_full", NodeId: "n2", BlocksRestarts: true}}
+	for isReady, want := range map[bool]string{true: "", false: "node n2 is not ready"} {
+		r.Nodes[1].Ready = isReady
+		if got := strings.Join(healthCriteria{ignored: []string{"disk_full"}}.obstacles(r), "; "); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
 func TestStatus_NamesDepthLimitsThatDiffer(t *testing.T) {
 	r := healthyStatus()
 	for _, n := range r.Nodes {

@@ -49,6 +49,10 @@ func (c healthCriteria) obstacles(r *pb.StatusResponse) []string {
 		if n.GetVoter() || usesDatabase(r) {
 			count++
 		}
+		// A node does not list catching_up if another problem explains its state, but that problem may be ignored.
+		if len(obstacles) == 0 && n.GetProblem() == "" && !n.GetReady() && !slices.Contains(c.ignored, string(commitlog.ProblemCatchingUp)) {
+			obstacles = append(obstacles, fmt.Sprintf("node %s is not ready", cli.OneLine(n.GetId())))
+		}
 	}
 	if c.voters > 0 && count != c.voters {
 		obstacles = append(obstacles, fmt.Sprintf("the number of %s is %d, not %d", what, count, c.voters))
