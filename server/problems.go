@@ -48,6 +48,7 @@ func (j *judge) problems(ctx context.Context, nodes []commitlog.NodeStatus) []co
 		}
 	}
 	list := slices.Concat(j.ownProblems(own, isServing), others, keyProblems(nodes))
+	escalateSlowDisks(list, nodes)
 	// Old data would make every backup and every sync look late.
 	if isServing {
 		list = append(list, j.backupProblems()...)
@@ -100,6 +101,32 @@ func problemsOf(n commitlog.NodeStatus, isStale bool) []commitlog.Problem {
 		add(commitlog.ProblemLagging, "The node follows no leader.")
 	}
 	return list
+}
+
+// escalateSlowDisks makes the slow disks in list critical if no majority of the voters can commit without them. All
+// writes then wait, and no other problem shows that, because the nodes keep their leader and answer reads.
+func escalateSlowDisks(list []commitlog.Problem, nodes []commitlog.NodeStatus) {
+	isSlow := map[string]bool{}
+	for _, p := range list {
+		isSlow[p.Node] = isSlow[p.Node] || p.Cause == commitlog.AlarmSlowDisk
+	}
+	var voters, sound int
+	for _, n := range nodes {
+		if n.Voter {
+			voters++
+		}
+		if n.Voter && n.Problem == "" && !isSlow[n.ID] {
+			sound++
+		}
+	}
+	if voters == 0 || sound > voters/2 {
+		return
+	}
+	for i := range list {
+		if list[i].Cause == commitlog.AlarmSlowDisk {
+			list[i].Severity = commitlog.Critical
+		}
+	}
 }
 
 // stoppingCauses lists the causes that can keep a node from answering.

@@ -35,6 +35,32 @@ func TestProblemsOf_NamesTheCause(t *testing.T) {
 	}
 }
 
+func TestSlowDisks_AreCriticalIfWritesWaitForThem(t *testing.T) {
+	alarms := []commitlog.Alarm{{Cause: commitlog.AlarmSlowDisk}}
+	states := map[rune]commitlog.NodeStatus{
+		'+': {Voter: true, Ready: true},
+		's': {Voter: true, Ready: true, Alarms: alarms},
+		'-': {Voter: true, Problem: "away"},
+		'n': {Ready: true, Alarms: alarms},
+	}
+	for members, want := range map[string]commitlog.Severity{
+		"s": commitlog.Critical, "ss+": commitlog.Critical, "s-+": commitlog.Critical,
+		"s++": commitlog.Warning, "ss+++": commitlog.Warning, "nn+": commitlog.Warning,
+	} {
+		var nodes []commitlog.NodeStatus
+		var list []commitlog.Problem
+		for i, state := range members {
+			n := states[state]
+			n.ID = fmt.Sprint("n", i)
+			nodes, list = append(nodes, n), append(list, problemsOf(n, false)...)
+		}
+		escalateSlowDisks(list, nodes)
+		if got := list[0].Severity; got != want {
+			t.Errorf("%s: got the severity %q, want %q", members, got, want)
+		}
+	}
+}
+
 func TestKeyProblems_BecomeCriticalAfterAMinute(t *testing.T) {
 	usual := commitlog.NodeStatus{Keys: commitlog.KeySet{Digest: "a", Age: time.Hour}}
 	for keys, want := range map[commitlog.KeySet]commitlog.Severity{
