@@ -132,7 +132,7 @@ func (x *explainer) end() {
 }
 
 // reads returns the cost so far. The search for paths counts too, because it works on cached tuples.
-func (x *explainer) reads() int { return x.w.reads + x.work/grantWork }
+func (x *explainer) reads() int { return x.w.totalReads() + x.work/grantWork }
 
 // isPartial reports whether a limit has been reached, so that the values of the explanation may
 // legitimately differ from those of the check.

@@ -182,6 +182,34 @@ func TestNarrowing_FollowsTheNarrowOperand(t *testing.T) {
 	w.expectWithin(w.question("folder:root#any@user:bob"), Denied, 1000)
 }
 
+// A check and a list also find the narrow operand of the last of many intersections.
+func TestNarrowing_ManyIntersections(t *testing.T) {
+	const n = 40
+	w := newWorld(t, `
+		definition user {}
+		definition group { relation member: user }
+		definition box {
+			relation item: item
+			permission use = item->use
+		}
+		definition item {
+		`+repeated(n, "relation open%: user:*\nrelation role%: group#member")+
+		"permission use = "+strings.Join(lines(repeated(n, "(open% & role%)")), " + ")+"\n}",
+		"group:g#member@user:ann\nitem:i0#role39@group:g#member\n"+repeated(20_000, "box:b#item@item:i%\nitem:i%#open39@user:*"))
+	w.expectWithin(w.question("box:b#use@user:ann"), Allowed, 10_000)
+	w.expectWithin(w.question("box:b#use@user:bob"), Denied, 10_000)
+
+	listed := 0
+	q := &ObjectsQuestion{Type: "item", Permission: "use", Subjects: []tuple.Subject{{Type: "user", ID: "ann"}}, Now: noon}
+	cost, err := w.graph.ListObjects(t.Context(), w.view(), q, func(Listed) bool {
+		listed++
+		return true
+	})
+	if err != nil || listed != 1 || cost.Reads > 1000 {
+		t.Errorf("got %d items after %d reads, %v, want 1 after at most 1,000", listed, cost.Reads, err)
+	}
+}
+
 // stingy is a Lender that refuses every lease, and counts the refusals.
 type stingy struct {
 	pauses

@@ -12,13 +12,15 @@ import (
 const (
 	// maxEstimateReads limits the reads for all estimates of one list.
 	maxEstimateReads = 32_768
-	// maxEstimates limits the operands that one chooser estimates.
-	maxEstimates = 16
+	// maxEstimates limits the operands that one chooser estimates, and so the size of its Choices.
+	maxEstimates = 128
+	// freeEstimates is the number of operands whose indexes cost a chooser no reads. Each further edge costs one.
+	freeEstimates = 16
 )
 
 // Choices says which operand of each intersection a list follows. That determines the order of the results, and
 // it rests on estimates that differ between nodes. So a list that continues another needs the other's Choices. The
-// value is opaque, has at most 100 bytes, and is valid for all graphs of the same schema.
+// value is opaque, has at most 320 bytes, and is valid for all graphs of the same schema.
 type Choices string
 
 // An estimate describes how far an estimator has come.
@@ -87,6 +89,9 @@ func (c *operandChooser) fromSubjects(i int32) int32 {
 		b.addRewrite(operand, 0, false)
 		b.complete(1)
 		c.w.chargeIndex(b.index)
+		if c.estimates > freeEstimates {
+			c.reads -= b.index.size
+		}
 		s := new(subjectSearch)
 		s.begin(c.w, b.index)
 		s.isEstimate = true
@@ -120,6 +125,13 @@ func (c *operandChooser) choose(i int32, start func(operand int32) estimator) in
 		return operands[preferred]
 	}
 	c.estimates += len(operands)
+	if c.reads <= 0 {
+		// This is a choice too, because the next page of a list has new reads.
+		c.chosen[i] = preferred
+		return operands[preferred]
+	}
+	// The memory of the estimators is free again after the choice.
+	defer func(bytes int64) { c.w.narrowing.bytes = bytes }(c.w.narrowing.bytes)
 	estimators := make([]estimator, len(operands))
 	for position, operand := range operands {
 		// The operand may lead back to its own intersection.

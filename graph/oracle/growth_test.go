@@ -1,6 +1,7 @@
 package oracle_test
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -43,7 +44,7 @@ func TestGrowth_ReadsFollowTheCheaperEnd(t *testing.T) {
 				small, questions := grownWorld(t, seed, grow, few)
 				large, _ := grownWorld(t, seed, grow, many)
 				for _, q := range questions {
-					before, _ := small.Graph.Check(t.Context(), oracletest.ViewOf(t, small.Store, 0), &q)
+					before := checkBothWays(t, small, &q)
 					after, _ := large.Graph.Check(t.Context(), oracletest.ViewOf(t, large.Store, 0), &q)
 					if after.Reads > 2*before.Reads {
 						t.Errorf("seed %d: %s#%s for %v: got %d reads beside %d tuples and %d beside %d, want at most twice as many\n%s",
@@ -53,6 +54,22 @@ func TestGrowth_ReadsFollowTheCheaperEnd(t *testing.T) {
 			})
 		})
 	}
+}
+
+// checkBothWays answers q with the shortcuts, and compares the answer with that of the plain walk. The worlds of the
+// other tests are too small for a search to begin at its usual threshold.
+func checkBothWays(t *testing.T, w *world, q *graph.Question) graph.Answer {
+	t.Helper()
+	v := oracletest.ViewOf(t, w.Store, 0)
+	w.Graph.SetSearchMode(graph.SearchNever)
+	want, wantErr := w.Graph.Check(t.Context(), v, q)
+	w.Graph.SetSearchMode(graph.SearchAlways)
+	got, err := w.Graph.Check(t.Context(), v, q)
+	isSame := (err == nil) == (wantErr == nil) && got.Decision == want.Decision && slices.Equal(got.Missing, want.Missing)
+	if !isSame && !errors.As(wantErr, new(*graph.LimitError)) {
+		t.Errorf("seed %d: %s#%s for %v: got %+v, %v, want %+v, %v", w.Seed, q.Object, q.Permission, q.Subjects, got, err, want, wantErr)
+	}
+	return got
 }
 
 // grownWorld returns a random world with about n further tuples, and questions that depend only on the seed.
