@@ -59,7 +59,7 @@ func (w *walk) bytes() int64 {
 // leaseMemory raises the lease of w to cover its tables. After an error, the question must end.
 func (w *walk) leaseMemory() error {
 	err := w.memory.raise(&w.budget, w.bytes())
-	if searches := &w.narrowing.memory; err != nil && searches.lease != nil && w.canDropSearches() {
+	if searches := &w.narrowing.memory; err != nil && searches.lease != nil {
 		// The searches are optional, so they make room. narrow sees the refusal and ends them.
 		searches.release()
 		searches.refusal = err

@@ -59,8 +59,9 @@ func (l *list) finishDecision(d *decider) {
 		// A memo that many cheap decisions share grows without a pause.
 		l.rows.err = w.leaseMemory()
 	}
-	if l.rows.err == nil && w.reusesMemo {
-		l.rows.err = w.narrowing.memory.refusal
+	if l.rows.err == nil && w.reusesMemo && w.deep.truth == failed {
+		// With its searches, the walk might have stayed within the depth limit, so other pages may have other positions.
+		l.rows.err = w.narrowing.dropped
 	}
 	if w.err != nil && l.rows.err == nil {
 		// A limit of this one decision does not end the list. An error from the context or the

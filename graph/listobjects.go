@@ -108,6 +108,7 @@ func (l *objectList) chooseIndex() {
 		c := newOperandChooser(l.rows, maxEstimateReads, l.choices)
 		l.index = l.g.buildReverseIndex(goal(l.r.Program), c.fromSubjects)
 		l.choices = c.choices()
+		l.rows.narrowing.memory.release()
 	}
 }
 

@@ -308,6 +308,7 @@ func (l *subjectList) narrowOperand(i int32, n store.ObjectID) int32 {
 	operand := l.operands.fromObject(i, n)
 	if l.operands.estimates != before {
 		l.choices = l.operands.choices()
+		l.rows.narrowing.memory.release()
 	}
 	return operand
 }

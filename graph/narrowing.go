@@ -43,6 +43,8 @@ type narrowing struct {
 	isEager, hasCompleted bool
 	// isOff is set if the walk must do without searches.
 	isOff bool
+	// dropped is the refusal of memory for which the walk has given up its searches.
+	dropped error
 
 	// goals maps each goal to an index into searches. The elements beyond the length of searches are kept for reuse.
 	goals    table
@@ -78,7 +80,7 @@ type searchAccount struct {
 func (e *narrowing) begin(mode SearchMode) {
 	e.end()
 	e.isEager = mode == SearchRandomly || mode == SearchForced
-	e.hasCompleted, e.isOff = false, mode == SearchNever
+	e.hasCompleted, e.isOff, e.dropped = false, mode == SearchNever, nil
 	e.root.isActive, e.root.path = false, nil
 	e.nextDecision()
 }
@@ -165,9 +167,9 @@ func (w *walk) narrow(to goal) *subjectSearch {
 	s := w.searchFor(to)
 	w.runSearch(s, credit)
 	if e := &w.narrowing; e.memory.refusal != nil && !w.hasEnded() {
+		e.isOff, e.hasCompleted, e.dropped = true, false, e.memory.refusal
 		e.end()
 		e.memory.release()
-		e.isOff, e.hasCompleted = true, false
 		return nil
 	}
 	if !s.isUsable() {
@@ -293,13 +295,7 @@ func (w *walk) pauseSearch() {
 		return
 	}
 	e := &w.narrowing
-	if err := e.memory.raise(&w.budget, e.bytes); err != nil && !w.canDropSearches() {
-		w.err = err
-		return
-	}
+	// A refusal ends only the searches. canSearchOn sees it.
+	_ = e.memory.raise(&w.budget, e.bytes)
 	w.err = w.pause()
 }
-
-// canDropSearches reports whether w continues without its searches if memory is short. The shared walks of a
-// list must fail instead, or its pages would not fit together.
-func (w *walk) canDropSearches() bool { return !w.reusesMemo && w.memory.list == nil }

@@ -220,8 +220,10 @@ func (s *stingy) Lease(context.Context) Lease { return s }
 func (s *stingy) Release()                    {}
 func (s *stingy) Raise(int64) error {
 	s.refusals++
-	return errors.New("no memory")
+	return errNoMemory
 }
+
+var errNoMemory = errors.New("no memory")
 
 // A search that cannot finish costs at most twice the reads of the walk, and uses neither the check's limit of
 // reads nor memory that has been refused.
@@ -246,6 +248,35 @@ func TestNarrowing_NeverFailsACheck(t *testing.T) {
 	w.expectWithin(q, Denied, 3*plain.Reads)
 	if lender.refusals != 1 {
 		t.Errorf("got %d refused leases, want 1", lender.refusals)
+	}
+}
+
+// A list also does without searches that get no memory, unless that could move its positions.
+func TestNarrowing_NeverFailsAList(t *testing.T) {
+	w := newWorld(t, `
+		definition user {}
+		definition role { relation holder: user }
+		definition right {
+			relation viewer: user
+			relation role: role
+			relation parent: right
+			permission held = role->holder + parent->held
+			permission has = viewer - held
+		}`, "right:r#viewer@user:ann\nright:r#parent@right:p\nright:p#parent@right:q\nright:q#parent@right:s\n"+
+		repeated(5000, "right:r#role@role:a%\nrole:a%#holder@user:u%")+repeated(20_000, "role:b%#holder@user:ann"))
+	lender := &stingy{}
+	q := &ObjectsQuestion{Type: "right", Permission: "has", Subjects: []tuple.Subject{{Type: "user", ID: "ann"}}, Now: noon, Scheduler: lender}
+	var got []Listed
+	add := func(l Listed) bool {
+		got = append(got, l)
+		return true
+	}
+	if _, err := w.graph.ListObjects(t.Context(), w.view(), q, add); err != nil || len(got) != 1 || got[0].Decision != Allowed || lender.refusals == 0 {
+		t.Errorf("got %+v, %v after %d refused leases, want right:r after at least one", got, err, lender.refusals)
+	}
+	q.Limits.Depth = 2
+	if _, err := w.graph.ListObjects(t.Context(), w.view(), q, add); !errors.Is(err, errNoMemory) {
+		t.Errorf("got %v at the depth limit, want the refusal of memory", err)
 	}
 }
 

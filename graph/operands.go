@@ -121,12 +121,12 @@ func (c *operandChooser) choose(i int32, start func(operand int32) estimator) in
 	if c.prefer != nil {
 		preferred = c.prefer(operands)
 	}
-	if c.estimates+len(operands) > maxEstimates || !c.w.canSearchOn() {
+	if c.estimates+len(operands) > maxEstimates {
 		return operands[preferred]
 	}
 	c.estimates += len(operands)
-	if c.reads <= 0 {
-		// This is a choice too, because the next page of a list has new reads.
+	if c.reads <= 0 || !c.w.canSearchOn() {
+		// This is a choice too, because the next page of a list may have the reads and the memory for estimates.
 		c.chosen[i] = preferred
 		return operands[preferred]
 	}
