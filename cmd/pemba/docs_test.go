@@ -389,8 +389,10 @@ func TestDocs_GoCodeOfTheTutorialIsTheExample(t *testing.T) {
 func TestDocs_GoCodeOfTheEmbeddingGuideIsTheExample(t *testing.T) {
 	source := harness.ReadFile(t, "../../server/example_test.go")
 	found := blocks(t, "../../docs/guides/clients.md", "go")
+	_, section, _ := strings.Cut(harness.ReadFile(t, "../../docs/guides/clients.md"), "## Embed pemba")
+	found = slices.DeleteFunc(found, func(code string) bool { return !strings.Contains(section, code) })
 	if len(found) == 0 {
-		t.Error("the guide has no Go code")
+		t.Error("the guide has no Go code for embedding")
 	}
 	for _, code := range found {
 		if !strings.Contains(source, code) {
