@@ -62,7 +62,7 @@ func newPool(poolName string, c Config, divisor int, part work.Part) *pool {
 	}
 	p := &pool{
 		name:          poolName,
-		unfinished:    unfinishedTable{oldest: map[work.Owner]*call{}},
+		unfinished:    unfinishedTable{oldest: map[holding]*call{}},
 		requests:      newBudget("requests", apierr.TooManyRequests, c.MaxRequests),
 		reads:         newBudget(LimitReads, apierr.TooManyReads, c.MaxReads),
 		streams:       newBudget(LimitStreams, apierr.TooManyStreams, c.MaxStreams),

@@ -169,7 +169,11 @@ func (c *call) holdRequest(held int64, size int, mayWait bool) (int64, error) {
 	case size <= smallMessage:
 		return held, nil
 	}
-	return c.raiseRequest(c, held, size, mayWait, apierr.TooLong)
+	raised, err := c.raiseRequest(c, held, size, mayWait, apierr.TooLong)
+	if held == 0 && raised > 0 {
+		c.pool.unfinished.update(c)
+	}
+	return raised, err
 }
 
 // raiseRequest makes a message for which the call holds held bytes count as size bytes, if that is more. If mayWait is

@@ -15,30 +15,67 @@ import (
 type unfinishedTable struct {
 	// mu guards the fields below, and call.unfinished. It comes before the mutex of a call.
 	mu sync.Mutex
-	// oldest has the beginning of each owner's ring of calls.
-	oldest map[work.Owner]*call
+	// oldest has the beginning of a ring of calls for each holding. So a refusal, which anybody can repeat, never visits
+	// the calls of an owner one by one while all other requests wait for mu.
+	oldest map[holding]*call
 	// added counts the calls that have been added.
 	added uint64
 }
 
+// A holding names the budgets of which a call holds a part. The others are nil.
+type holding struct {
+	owner                  work.Owner
+	requests, slots, bytes *budget
+}
+
+func (c *call) holding() holding {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := holding{owner: c.owner, slots: c.slots}
+	if c.requests > 0 {
+		h.requests = c.pool.requests
+	}
+	if c.requestBytes > 0 {
+		h.bytes = c.pool.requestBytes(c.method)
+	}
+	return h
+}
+
 // An unfinishedEntry is the place of a call in an unfinishedTable. next is nil while the call is not listed.
 type unfinishedEntry struct {
+	holding        holding
 	previous, next *call
 	number         uint64
 }
 
 func (t *unfinishedTable) add(c *call) {
+	h := c.holding()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.addLocked(c, h)
+}
+
+// update must be called when c has taken its first bytes. It does nothing if c is not listed.
+func (t *unfinishedTable) update(c *call) {
+	h := c.holding()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c.unfinished.next != nil && c.unfinished.holding != h {
+		t.removeLocked(c)
+		t.addLocked(c, h)
+	}
+}
+
+func (t *unfinishedTable) addLocked(c *call, h holding) {
 	t.added++
-	first := t.oldest[c.owner]
+	first := t.oldest[h]
 	if first == nil {
-		t.oldest[c.owner] = c
-		c.unfinished = unfinishedEntry{c, c, t.added}
+		t.oldest[h] = c
+		c.unfinished = unfinishedEntry{h, c, c, t.added}
 		return
 	}
 	last := first.unfinished.previous
-	c.unfinished = unfinishedEntry{last, first, t.added}
+	c.unfinished = unfinishedEntry{h, last, first, t.added}
 	last.unfinished.next = c
 	first.unfinished.previous = c
 }
@@ -58,9 +95,9 @@ func (t *unfinishedTable) remove(c *call) error {
 func (t *unfinishedTable) removeLocked(c *call) {
 	e := c.unfinished
 	if e.next == c {
-		delete(t.oldest, c.owner)
-	} else if t.oldest[c.owner] == c {
-		t.oldest[c.owner] = e.next
+		delete(t.oldest, e.holding)
+	} else if t.oldest[e.holding] == c {
+		t.oldest[e.holding] = e.next
 	}
 	e.previous.unfinished.next = e.next
 	e.next.unfinished.previous = e.previous
@@ -74,14 +111,19 @@ func (t *unfinishedTable) makeWay(newcomer *call, b *budget) bool {
 	defer t.mu.Unlock()
 	var victim *call
 	mostWhole, most := b.Held(newcomer.owner)
-	for owner, first := range t.oldest {
-		whole, held := b.Held(owner)
+	for h, c := range t.oldest {
+		if c == newcomer {
+			c = c.unfinished.next
+		}
+		if c == newcomer || b != h.requests && b != h.slots && b != h.bytes {
+			continue
+		}
+		whole, held := b.Held(h.owner)
 		order := cmp.Or(cmp.Compare(whole, mostWhole), cmp.Compare(held, most))
 		if order < 0 || held == 0 {
 			continue
 		}
-		c := oldestHolder(first, newcomer, b)
-		if c != nil && (victim == nil || order > 0 || c.unfinished.number < victim.unfinished.number) {
+		if victim == nil || order > 0 || c.unfinished.number < victim.unfinished.number {
 			victim, mostWhole, most = c, whole, held
 		}
 	}
@@ -94,24 +136,6 @@ func (t *unfinishedTable) makeWay(newcomer *call, b *budget) bool {
 		Fix: "send the whole request without pauses", Metadata: map[string]string{"budget": b.Name, "owner": victim.owner.String(), "pool": b.pool},
 	})
 	return true
-}
-
-// oldestHolder returns the oldest call in the ring of first that holds a part of b and is not the newcomer, or nil.
-func oldestHolder(first, newcomer *call, b *budget) *call {
-	for c := first; ; c = c.unfinished.next {
-		if c != newcomer && c.holds(b) {
-			return c
-		}
-		if c.unfinished.next == first {
-			return nil
-		}
-	}
-}
-
-func (c *call) holds(b *budget) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return b == c.pool.requests && c.requests > 0 || b == c.slots || b == c.pool.requestBytes(c.method) && c.requestBytes > 0
 }
 
 // yield ends an unfinished call with err, and returns what it holds without waiting for its handler.
