@@ -17,8 +17,10 @@ const (
 	// maxSignInBytes is what the sign-ins of one user may add to the log through one node per clock hour. A
 	// sign-in takes 2 to 5 KiB.
 	maxSignInBytes = 256 << 10
+	// maxSignInExcess is how far sign-ins may take an organization beyond twice its limit, in bytes.
+	maxSignInExcess = 8 << 20
 	// maxPaddingBytes is the padding that the removals of one organization may have on one node per clock hour,
-	// while it has no room. See judgement.padding.
+	// while it has no room. Those of its owners may have as much again. See judgement.padding.
 	maxPaddingBytes = 1 << 20
 )
 

@@ -88,20 +88,25 @@ func TestEffect_AnOrganizationWithoutRoomCanEndTheAccessOfASharedUser(t *testing
 func TestEffect_PaddingHasAnAllowance(t *testing.T) {
 	s := newTestIAM(t)
 	robot := s.newAccount("robot", s.folder(), "viewer", "editor", "auditor")
-	remove := func(role string, padding int) error {
+	admin := s.newAccount("admin", s.folder(), "admin")
+	remove := func(by *Call, role string, padding int) error {
 		deltas := []BindingDelta{{Remove: true, Binding: Binding{RoleID: role, Subject: robot}}}
 		for i := range padding {
 			deltas = append(deltas, BindingDelta{Remove: true, Binding: Binding{RoleID: role, Subject: Subject{ServiceAccount, fmt.Sprint("absent", i)}}})
 		}
-		_, err := s.UpdateBindings(t.Context(), s.owner, s.folder(), deltas)
+		_, err := s.UpdateBindings(t.Context(), by, s.folder(), deltas)
 		return err
 	}
 	s.beginHour()
+	asAdmin := s.as(admin)
 	s.padding.limit = 1
 	s.exhaust(s.organization())
-	harness.NoError(t, remove("viewer", 999))
-	s.refuses("QUOTA_EXCEEDED", remove("editor", 999))
-	harness.NoError(t, remove("editor", 0))
+	harness.NoError(t, remove(asAdmin, "viewer", 999))
+	s.refuses("QUOTA_EXCEEDED", remove(asAdmin, "editor", 999))
+	// The members cannot use up the allowance of the owners.
+	harness.NoError(t, remove(s.owner, "auditor", 999))
+	s.refuses("QUOTA_EXCEEDED", remove(s.owner, "editor", 999))
+	harness.NoError(t, remove(asAdmin, "editor", 0))
 }
 
 // beginHour moves to the start of an hour, so that no allowance is renewed during the test.
@@ -131,6 +136,36 @@ func TestSignIn_HasAnAllowanceThatOthersCannotUseUp(t *testing.T) {
 	w.refuses("QUOTA_EXCEEDED", signIn("cat"))
 	w.pass(time.Hour)
 	harness.NoError(t, signIn("ann"))
+}
+
+func TestSignIn_OfManyUsersCannotFillTheStore(t *testing.T) {
+	w := newStaff(t, Federation{CreateUsers: true}, "email")
+	// The record of used ID tokens belongs to the subject, and stays until they expire.
+	signIn := func(user, subject int) error {
+		claims := map[string]any{"sub": fmt.Sprint(subject), "email": fmt.Sprint(user, "@example.com"), "email_verified": true}
+		_, err := w.Exchange(t.Context(), &Call{}, w.ID, w.idToken(claims))
+		return err
+	}
+	const users = 10
+	for i := range users {
+		harness.NoError(t, signIn(i, i))
+	}
+	w.exhaust(w.organization())
+	w.maxSignInExcess = w.tenant.OrganizationSize(w.OrganizationID) + 32<<10
+	var err error
+	count := 0
+	for ; err == nil && count < 30*users; count++ {
+		err = signIn(count%users, users+count)
+	}
+	w.refuses("QUOTA_EXCEEDED", err)
+	if count < 3 {
+		t.Errorf("got a refusal after %d sign-ins, want some beyond the limit", count)
+	}
+	// A user who is never created takes no memory either.
+	w.refuses("QUOTA_EXCEEDED", signIn(users, -1))
+	if got := len(w.signIns.used); got > users {
+		t.Errorf("got %d allowances, want at most %d", got, users)
+	}
 }
 
 func TestRevokeToken_LeavesTheReserveAlone(t *testing.T) {

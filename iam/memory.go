@@ -52,8 +52,9 @@ func (c *change) commitOperation() (token string, err error) {
 	}
 	c.write.Revokes = true
 	if j.effect != shortens {
-		padding := j.padding(c.size())
-		c.write.IsPrepaid = padding == 0 || c.s.padding.take(c.write.Organization, padding, c.view.Time)
+		if c.write.IsPrepaid, err = c.takePadding(j.padding(c.size())); err != nil {
+			return "", err
+		}
 		if len(c.write.Require) < authz.MaxRequirements {
 			c.write.Require = append(c.write.Require, j.witness)
 		}
@@ -61,14 +62,46 @@ func (c *change) commitOperation() (token string, err error) {
 	return c.commit(c.auditCaller())
 }
 
-// commitSignIn commits the sign-in of a user. It is charged to the user's own allowance, so that nothing that others do
-// can refuse it. Only a sign-in that creates its user needs room.
-func (c *change) commitSignIn(who Subject, address string) (token string, err error) {
-	if !c.s.signIns.take(who.ID, c.size(), c.view.Time) {
-		return "", tooManySignIns(who, c.view.Time)
+// takePadding charges the padding of a removal to the organization that has no room for it, and reports whether it fits.
+// Its owners have an allowance of their own, because narrowing a large role is padded, too.
+func (c *change) takePadding(padding int) (bool, error) {
+	if padding == 0 {
+		return true, nil
 	}
-	_, c.write.IsPrepaid = c.view.Record(userKey(who.ID))
+	party := c.write.Organization
+	if party != "" {
+		ownership, err := c.s.grantingBinding(c.ctx, c.view, c.caller, OrganizationOwner, Resource{OrganizationKind, party})
+		if err != nil {
+			return false, err
+		}
+		if ownership != nil {
+			party += "/owners"
+		}
+	}
+	return c.s.padding.take(party, padding, c.view.Time), nil
+}
+
+// commitSignIn commits the sign-in of a user. It is charged to the user's own allowance, so that other members cannot
+// make it fail. It needs room only if it creates its user, or if the organization is far beyond its limit.
+func (c *change) commitSignIn(who Subject, address string) (token string, err error) {
+	if _, exists := c.view.Record(userKey(who.ID)); exists {
+		if !c.s.signIns.take(who.ID, c.size(), c.view.Time) {
+			return "", tooManySignIns(who, c.view.Time)
+		}
+		payers, err := c.payers()
+		if err != nil {
+			return "", err
+		}
+		c.write.IsPrepaid = len(payers) == 0 || !c.isFarBeyondLimit(Resource{OrganizationKind, payers[0]})
+	}
 	return c.commit(authz.Caller{Name: who.String(), Address: address})
+}
+
+// isFarBeyondLimit reports whether an organization holds more than twice its limit and maxSignInExcess. It chooses its own
+// identity provider, so with the allowances of many users it could otherwise fill the store.
+func (c *change) isFarBeyondLimit(organization Resource) bool {
+	limit, hasLimit := c.s.limitOf(c.view, &memoryQuota, organization)
+	return hasLimit && (c.s.tenant.OrganizationSize(organization.ID)-c.s.maxSignInExcess)/2 > limit
 }
 
 // commitRevokedToken commits the revocation of one of who's tokens. Tokens cost nothing, so it never uses the reserves of

@@ -73,8 +73,8 @@ type Service struct {
 	callers callerCache
 	uses    lastUses
 
-	// maxOperationBytes has the value of the constant. Only tests change it.
-	maxOperationBytes int64
+	// These have the values of the constants. Only tests change them.
+	maxOperationBytes, maxSignInExcess int64
 	// These are the hourly allowances of accounts, and padding is that of organizations.
 	signIns, revocations, revocationsWithoutRoom, padding allowance
 
@@ -104,6 +104,7 @@ func New(c Config) *Service {
 		keyGeneration: &work.Budget{Size: 1},
 	}
 	s.maxOperationBytes = maxOperationBytes
+	s.maxSignInExcess = maxSignInExcess
 	s.signIns.limit = maxSignInBytes
 	s.revocations.limit = maxSubjectRevocations
 	s.revocationsWithoutRoom.limit = maxRevocationsWithoutRoom

@@ -195,6 +195,7 @@ var limitSections = []struct {
 			"{iam.maxSubjectRevocations} of an account, or {iam.maxRevocationsWithoutRoom} while its organization has no room", fixed, TooManyRevocations},
 		{"what the sign-ins of a user add to the log through one node in an hour; each takes 2 to 5 KiB",
 			"{bytes iam.maxSignInBytes}", fixed, TooManySignIns},
+		{"the size of an organization up to which its users can sign in", "twice its limit and {bytes iam.maxSignInExcess}", fixed, QuotaExceeded},
 		{"the delay of a deletion", "{iam.defaultDeleteDelay} by default, at most {iam.maxDeleteDelay}", "the field `delete_after`", InvalidField},
 		{"how long finished operations are kept", "{iam.operationTTL}, or less if they exceed {bytes iam.maxOperationBytes}",
 			fixed, OperationNotFound},
