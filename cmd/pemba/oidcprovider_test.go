@@ -222,7 +222,7 @@ func TestOIDCProvider_GroupsShareDocuments(t *testing.T) {
 	harness.WriteFile(t, declaration, text)
 	p.asOwner("apply", declaration, "--yes")
 	p.asOwner("admin", "registrar", "add", "docs", "serviceAccount:docs")
-	p.asOwner("admin", "scope", "set", "serviceAccount:docs", "--may", "check,write", "--tenants", "docs")
+	p.asOwner("admin", "scope", "set", "serviceAccount:docs", "--may", "check,write", "--tenants", "docs,_iam")
 	p.asOwner("key", "create", "--account", "docs", "--out", keyFile)
 	for _, args := range [][]string{{"tenant", "create", "docs"}, {"schema", "write", "../../examples/documents/schema.zed", "--tenant", "docs"}} {
 		if status, _, stderr := pemba("", append(args, "--addr", p.server.addr, "--key", p.server.key)...); status != 0 {
