@@ -51,7 +51,7 @@ func connect(ctx context.Context, c config) (*iamClient, error) {
 // authorize returns an error unless the owner of token has permission on path[0]. The path lists
 // the resource and its ancestors up to a folder. Take it from this service's own records, not from
 // the caller.
-func (i *iamClient) authorize(ctx context.Context, token, permission string, path ...iam.Resource) error {
+func (i *iamClient) authorize(ctx context.Context, token, permission string, path ...iamclient.Resource) error {
 	answer, err := i.Authorize(ctx, iamclient.AuthorizeRequest{Token: token, Permission: permission, Path: path})
 	switch {
 	case errors.Is(err, iamclient.ErrUnauthenticated):
