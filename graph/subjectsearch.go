@@ -118,7 +118,7 @@ func (s *subjectSearch) has(n store.ObjectID) bool {
 
 func (s *subjectSearch) estimate() estimate { return s.progress }
 
-// advance makes one read, or finds that s is complete. If the walk ends meanwhile, s is unusable.
+// advance makes one read, or finds that s is complete. If the walk ends during this step, s is unusable.
 func (s *subjectSearch) advance(w *walk) {
 	switch {
 	case len(s.contextual) > 0:
