@@ -12,6 +12,9 @@ import (
 // prepareCluster completes a bootstrap or a recovery: it initializes the store, records the founders
 // and sets the feature level. Every new leader calls it, and it skips the steps that are already done.
 func (ms *membership) prepareCluster() error {
+	// A sole voter can win two elections in quick succession, while the call for its first term still runs.
+	ms.preparing.Lock()
+	defer ms.preparing.Unlock()
 	if id, _ := ms.store.Cluster(); id == "" {
 		if err := ms.initCluster(); err != nil {
 			return fmt.Errorf("create the cluster: %w", err)

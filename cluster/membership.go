@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
@@ -19,6 +20,8 @@ type membership struct {
 	proposer   *proposer
 	// lock is held for changes of the members. It is a channel of capacity 1 so that lockMembership can give up waiting.
 	lock chan struct{}
+	// preparing is held by prepareCluster.
+	preparing sync.Mutex
 	// operation is the operator's request that holds the lock, or nil. The audit trail attributes changes of
 	// member records to its caller.
 	operation atomic.Pointer[Operation]

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -163,7 +164,10 @@ func (ms *membership) finishRecovery() error {
 	if cluster, current := ms.store.Cluster(); current < id.Recovery.Incarnation {
 		old := store.Predecessor{Cluster: store.ClusterDigest(cluster), Incarnation: current, Revision: id.Recovery.Committed}
 		e := recordEdit{membership: ms}
-		e.set(store.PredecessorsRecord, store.AppendPredecessor(ms.systemRecord(store.PredecessorsRecord), old))
+		// An earlier term of this node may have ended after this step.
+		if list := ms.systemRecord(store.PredecessorsRecord); !bytes.HasSuffix(list, store.AppendPredecessor(nil, old)) {
+			e.set(store.PredecessorsRecord, store.AppendPredecessor(list, old))
+		}
 		if err := e.commit(); err != nil {
 			return err
 		}
