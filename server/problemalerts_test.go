@@ -4,6 +4,7 @@ package server
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -340,6 +341,27 @@ var problemCases = map[commitlog.Cause]func(*testing.T) *patient{
 		harness.WriteFile(t, filepath.Join(p.config.DataDir, "node.json"), "damage")
 		return p
 	},
+	commitlog.AlarmNoAgreement: func(t *testing.T) *patient {
+		all := newPatients(t, 2)
+		for _, p := range all {
+			p.adjust(func(c *cluster.Config) { c.VerifyInterval = time.Second })
+		}
+		// One voter refuses a write that the other applies.
+		all[1].adjust(func(c *cluster.Config) { c.Store.MaxVersions = 100 })
+		p := startAll(t, all...)[0]
+		p.must(t, "SchemaService/WriteSchema", patientSchema)
+		p.call("TupleService/Write", grants("a", 200))
+		return p
+	},
+	commitlog.AlarmAuditShort: func(t *testing.T) *patient {
+		p := startSingle(t, func(p *patient) { p.adjust(func(c *cluster.Config) { c.AuditSize = 16 << 10 }) })
+		p.must(t, "SchemaService/WriteSchema", patientSchema)
+		// These records fill more than one file of 8 MiB. The node deletes that file within a minute.
+		for range 150 {
+			p.must(t, "TupleService/Write", grants(strings.Repeat(rand.Text(), 30), 100))
+		}
+		return p
+	},
 	commitlog.AlarmSlowDisk: func(t *testing.T) *patient {
 		p := startSingle(t, nil)
 		p.disk.Lock()
@@ -429,9 +451,6 @@ var problemCases = map[commitlog.Cause]func(*testing.T) *patient{
 	},
 }
 
-// causesWithoutACase need a flipped bit in memory, or minutes. The packages cluster and audit test that they are found.
-var causesWithoutACase = []commitlog.Cause{commitlog.AlarmNoAgreement, commitlog.AlarmAuditShort}
-
 // unreadyCases lists the cases in which the node stops answering.
 var unreadyCases = []commitlog.Cause{
 	commitlog.ProblemNoLeader, commitlog.ProblemNoDatabase, commitlog.ProblemStale, commitlog.ProblemCatchingUp,
@@ -441,9 +460,6 @@ var unreadyCases = []commitlog.Cause{
 func TestProblems_StatusAlertsAndReadinessAgree(t *testing.T) {
 	for _, kind := range commitlog.Kinds() {
 		cause := kind.Cause
-		if slices.Contains(causesWithoutACase, cause) {
-			continue
-		}
 		t.Run(string(cause), func(t *testing.T) {
 			t.Parallel()
 			produce, ok := problemCases[cause]
