@@ -21,6 +21,9 @@ func (s *Service) CancelOperation(ctx context.Context, call *Call, id string) (*
 		if err != nil {
 			return nil, err
 		}
+		if err := c.awaitPrecedence(); err != nil {
+			return nil, err
+		}
 		op.Token, err = c.commit(c.auditCaller())
 		if !isConflict(err) {
 			call.Seen = op.Token

@@ -48,8 +48,7 @@ type change struct {
 // writes, and fill in c.op.
 func (s *Service) change(ctx context.Context, call *Call, kind, description string, do func(c *change) error) (*Operation, error) {
 	call.kind = kind
-	var commitErr error
-	for range maxAttempts {
+	for attempt := 1; ; attempt++ {
 		c, err := s.begin(ctx, call)
 		if err != nil {
 			return nil, err
@@ -73,6 +72,10 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 			return nil, err
 		}
 		c.setEvent(e)
+		if err := c.awaitPrecedence(); err != nil {
+			return nil, err
+		}
+		var commitErr error
 		c.op.Token, commitErr = c.commitOperation()
 		if commitErr == nil {
 			call.Seen = c.op.Token
@@ -81,8 +84,12 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 		if !isConflict(commitErr) {
 			return nil, commitErr
 		}
+		if isRetried, err := c.prepareRetry(commitErr, attempt); err != nil {
+			return nil, err
+		} else if !isRetried {
+			return nil, &Error{Reason: apierr.TooBusy, Message: "the data that this change depends on keeps changing", Fix: "try again later", Err: commitErr}
+		}
 	}
-	return nil, &Error{Reason: apierr.TooBusy, Message: "the data that this change depends on keeps changing", Fix: "try again later", Err: commitErr}
 }
 
 // begin reads the latest view and authenticates the caller.

@@ -63,13 +63,14 @@ var unaskedKinds = []struct {
 	{"it shows only at a limit that a small fixture cannot reach", kinds{recordkind.IAM: {"organization-count", "custom-roles/"}}},
 }
 
-// isRaftKind and isDatabaseKind report whether the fixture of that mode must have a kind. A cluster records its level only when it rises.
+// isRaftKind and isDatabaseKind report whether the fixture of that mode must have a kind. A cluster records its level only when it rises,
+// and a claim of precedence has no effect after two seconds.
 func isRaftKind(k recordkind.Kind) bool {
-	return !k.Has(recordkind.System, "term/") && (!k.Has(recordkind.System, "level") || store.FeatureLevel > 1)
+	return !k.Has(recordkind.IAM, "precedence/") && !k.Has(recordkind.System, "term/") && (!k.Has(recordkind.System, "level") || store.FeatureLevel > 1)
 }
 
 func isDatabaseKind(k recordkind.Kind) bool {
-	return k.Scope != recordkind.System || k.Key == "term/"
+	return k.Scope != recordkind.System && isRaftKind(k) || k.Key == "term/"
 }
 
 func TestKinds_HaveAQuestionOrAReason(t *testing.T) {

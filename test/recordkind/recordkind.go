@@ -104,6 +104,7 @@ var All = []Kind{
 	{IAM, "idempotency/", "the operation that belongs to an idempotency key"},
 	{IAM, "deletion/", "an unfinished deletion"},
 	{IAM, "stragglers/", "a pending second search for references to something deleted"},
+	{IAM, "precedence/", "the claim of a removal that other changes should wait for a moment"},
 	{IAM, "quota-limit/", "the limit of a quota"},
 	{IAM, "quota-usage/", "the usage of a quota"},
 	{IAM, "clouds/", "the number of an organization's clouds"},
