@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -155,6 +156,7 @@ func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool 
 			return false
 		}
 		w.rev = rev
+		w.isIdleDeletion = reply.GetCounts().GetDeleted() == 0 && !slices.ContainsFunc(w.updates, func(u update) bool { return u.content.present })
 	}
 	w.outcome = o
 	w.exists = decided && o == refused
