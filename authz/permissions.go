@@ -24,7 +24,7 @@ type PermissionsAnswer struct {
 	Time        int64
 }
 
-// ListPermissions answers r for every permission of the object's type, or for every relation if
+// ListPermissions answers r for every public permission of the object's type, or for every relation if
 // it has no permissions. r.Permission is ignored.
 func (tn *Tenant) ListPermissions(ctx context.Context, r CheckRequest) (*PermissionsAnswer, error) {
 	ev, err := tn.permissionsEvaluator(ctx, &r)
@@ -37,7 +37,7 @@ func (tn *Tenant) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 		// Validate returns the error for the unknown type.
 		return nil, ev.Validate(ctx, &r.Question, r.Contextual)
 	}
-	names := definition.Permissions()
+	names := ev.graph.Schema().Permissions(definition)
 	results := ev.checkPermissions(ctx, r.Question, names, r.Contextual)
 	if ctx.Err() != nil {
 		return nil, contextError(context.Cause(ctx))
@@ -55,7 +55,7 @@ func (tn *Tenant) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 }
 
 // ListActions answers r for the actions on the object, in the order of their names. The actions
-// are the permissions of the object's type. An OpenFGA model does not distinguish permissions from
+// are the public permissions of the object's type. An OpenFGA model does not distinguish permissions from
 // relations, so there they are all relations. An unknown type has no actions.
 //
 // If after is not empty, it must name an action, and only later actions are listed. Denied actions
@@ -93,7 +93,7 @@ func actionsOf(s *schema.Schema, typ string) []string {
 // actionsOfDefinition returns the names of the actions on a type of s, in the order of the schema.
 func actionsOfDefinition(s *schema.Schema, d *schema.Definition) []string {
 	if !s.IsOpenFGA() {
-		return d.Permissions()
+		return s.Permissions(d)
 	}
 	var names []string
 	for _, r := range d.Relations {

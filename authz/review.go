@@ -148,13 +148,14 @@ func (ev *Evaluator) findUnknown(ctx context.Context, target tuple.Subject) stri
 // reviewedPermissions returns the permissions of a review. typ and name restrict them, unless they are empty.
 func reviewedPermissions(s *schema.Schema, typ, name string) []review.Permission {
 	var out []review.Permission
-	for _, d := range s.Definitions {
+	lowered := schema.Lower(s)
+	for i, d := range s.Definitions {
 		var names []string
 		switch {
 		case typ != "" && d.Name != typ:
 			// The type is not reviewed.
 		case name == "":
-			names = checkedNames(s, d)
+			names = checkedNames(s, d, lowered.Definitions[i])
 		case d.Relation(name) != nil:
 			names = []string{name}
 		}
@@ -166,8 +167,9 @@ func reviewedPermissions(s *schema.Schema, typ, name string) []review.Permission
 }
 
 // checkedNames returns the names that applications are assumed to check on a type: its actions, and the relations that
-// none of them uses. No action of the type would reveal the subjects of such a relation.
-func checkedNames(s *schema.Schema, d *schema.Definition) []string {
+// none of them uses. No action of the type would reveal the subjects of such a relation. lowered is d with its
+// helpers. A relation that a helper or a private permission uses shows in the actions that build on those.
+func checkedNames(s *schema.Schema, d, lowered *schema.Definition) []string {
 	names := actionsOfDefinition(s, d)
 	if len(names) == len(d.Relations) {
 		return names
@@ -185,7 +187,7 @@ func checkedNames(s *schema.Schema, d *schema.Definition) []string {
 			visit(child)
 		}
 	}
-	for _, r := range d.Relations {
+	for _, r := range lowered.Relations {
 		visit(r.Rewrite)
 	}
 	for _, r := range d.Relations {

@@ -1,11 +1,11 @@
 # A multi-tenant SaaS product: organizations with members and nested teams,
-# built-in and custom roles, projects, documents shared with users, teams, guests
-# and by link, suspended members, plans that enable features, and support
-# engineers who get access only if the customer allows it. All customers share one
-# schema, so a new role, plan or customer is a few tuples, not a schema change.
+# built-in and custom roles, projects with nested folders, documents shared with
+# users, teams, guests and by link, suspended members, plans that enable features,
+# and support engineers who get access only if the customer allows it. All customers
+# share one schema, so a new role, plan or customer is a few tuples, not a schema change.
 #
-# Permissions have two layers. Those named ..._access collect access and pass it
-# down; the application does not check them. Those that it checks (read, edit,
+# Permissions have two layers. The private ones, whose names begin with "_", collect
+# access; the application does not check them. Those that it checks (read, edit,
 # share, ...) require once, at the end, that the user still belongs to the
 # organization, add the guests, and subtract what a suspended member or a frozen
 # organization loses. The subtraction comes last, so it also applies to every way
@@ -20,6 +20,10 @@
 #   - "Dan is a reviewer in the project Apollo" connects three things, but a tuple connects
 #     only two. So a role binding is an object: it has a role and holders, and the project
 #     names it in its relation "granted".
+#   - A chain of arrows, such as project->organization->suspended, reaches up several levels.
+#     So no level needs a permission that only passes something down.
+#   - Folders and documents name their project themselves, so a folder only adds access. To
+#     move a folder within its project, replace its tuple in "parent".
 #   - A quota is a caveat on a switch. The tuple stores the limit, and the check supplies
 #     the current count. Two concurrent requests can both be allowed, so enforce an exact
 #     limit in your database, too.
@@ -30,8 +34,8 @@
 #
 # Common mistakes:
 #
-#   - Checking a building block. "gives_comment" on a role is allowed for everybody, and
-#     "edit_access" is allowed for a suspended member. Check "comment" or "edit".
+#   - Checking a building block. "_gives_comment" on a role is allowed for everybody, and
+#     "_edit_access" is allowed for a suspended member. Check "comment" or "edit".
 #   - Writing a binding without a check. The schema cannot ensure that the role, the project
 #     and the team belong to one customer. So first check "assign" on the role, "manage" on
 #     the project, and "mention" on the team.
@@ -42,6 +46,7 @@
 #   pemba validate examples/saas.yaml    # runs the tests below
 #   pemba play examples/saas.yaml        # opens the example in a browser
 schema: |-
+  use chained_arrows
   use expiration
 
   /** The session has opened this link. The application sends the links that the session has opened. */
@@ -64,8 +69,6 @@ schema: |-
   /** The vendor. There is only one: platform:main. */
   definition platform {
     relation engineer: user
-
-    permission assist = engineer
   }
 
   /** What a customer pays for. Each feature is a switch: it is on if there is a tuple with user:*. */
@@ -74,11 +77,6 @@ schema: |-
     relation with_links: user:*
     relation with_export: user:*
     relation with_projects: user:* | user:* with within_quota
-
-    permission define_roles = with_roles
-    permission share_links = with_links
-    permission export = with_export
-    permission add_projects = with_projects
   }
 
   /** One customer. */
@@ -102,26 +100,24 @@ schema: |-
     relation frozen: user:*
     relation links_off: user:*
 
-    permission manage_access = owner + admin
-    permission edit_access = manage_access + granted->edit
-    permission comment_access = edit_access + granted->comment
-    permission delete_access = manage_access + granted->delete
-    permission export_access = manage_access + granted->export
-    permission read_access = manage_access + granted->read
-    permission support = support_case & platform->assist
+    permission _manage_access = owner + admin
+    permission _edit_access = _manage_access + granted->_edit
+    permission _comment_access = _edit_access + granted->_comment
+    permission _delete_access = _manage_access + granted->_delete
+    permission _export_access = _manage_access + granted->_export
+    permission _read_access = _manage_access + granted->_read
+    permission _support = support_case & platform->engineer
 
-    // Who cannot read anything, and who cannot change anything.
-    permission barred = suspended
-    permission closed = suspended + frozen
-    permission share_links = plan->share_links - links_off
-    permission export_feature = plan->export
+    // Who cannot change anything.
+    permission _closed = suspended + frozen
+    permission _share_links = plan->with_links - links_off
 
-    permission belong = (manage_access + biller + member) - suspended
-    permission administer = manage_access - suspended
+    permission belong = (_manage_access + biller + member) - suspended
+    permission administer = _manage_access - suspended
     permission pay = (owner + biller) - suspended
     permission transfer = owner - suspended
-    permission add_project = ((manage_access + member) & plan->add_projects) - closed
-    permission define_role = (manage_access & plan->define_roles) - closed
+    permission add_project = ((_manage_access + member) & plan->with_projects) - _closed
+    permission define_role = (_manage_access & plan->with_roles) - _closed
   }
 
   /** A team can contain other teams. Their members are also its members. */
@@ -131,7 +127,7 @@ schema: |-
     relation member: user | team#member
 
     // A lead who has left the organization, or is suspended, does not belong to it.
-    permission manage = (lead + organization->manage_access) & organization->belong
+    permission manage = (lead + organization->_manage_access) & organization->belong
     // Who may grant roles to this team.
     permission mention = organization->belong
   }
@@ -146,11 +142,8 @@ schema: |-
     relation can_export: user:*
 
     // What each switch includes: a role that can comment can also read.
-    permission gives_edit = can_edit
-    permission gives_comment = can_comment + gives_edit
-    permission gives_delete = can_delete
-    permission gives_export = can_export
-    permission gives_read = can_read + gives_comment + gives_delete + gives_export
+    permission _gives_comment = can_comment + can_edit
+    permission _gives_read = can_read + _gives_comment + can_delete + can_export
 
     permission define = organization->define_role
     permission assign = organization->administer
@@ -161,11 +154,11 @@ schema: |-
     relation role: role
     relation holder: user | user with expiration | team#member
 
-    permission read = holder & role->gives_read
-    permission comment = holder & role->gives_comment
-    permission edit = holder & role->gives_edit
-    permission delete = holder & role->gives_delete
-    permission export = holder & role->gives_export
+    permission _read = holder & role->_gives_read
+    permission _comment = holder & role->_gives_comment
+    permission _edit = holder & role->can_edit
+    permission _delete = holder & role->can_delete
+    permission _export = holder & role->can_export
   }
 
   definition project {
@@ -177,29 +170,45 @@ schema: |-
     relation guest: user with expiration
     relation granted: role_binding
 
-    permission manage_access = manager + organization->manage_access
-    permission edit_access = contributor + manage_access + granted->edit + organization->edit_access
-    permission comment_access = edit_access + granted->comment + organization->comment_access
-    permission delete_access = manage_access + granted->delete + organization->delete_access
-    permission export_access = manage_access + granted->export + organization->export_access
-    permission read_access = viewer + comment_access + granted->read + organization->read_access
+    permission _manage_access = manager + organization->_manage_access
+    permission _edit_access = contributor + _manage_access + granted->_edit + organization->_edit_access
+    permission _comment_access = _edit_access + granted->_comment + organization->_comment_access
+    permission _delete_access = _manage_access + granted->_delete + organization->_delete_access
+    permission _export_access = _manage_access + granted->_export + organization->_export_access
+    permission _read_access = viewer + _comment_access + granted->_read + organization->_read_access
 
     // Roles count only for users who belong to the organization. Others can only visit.
-    permission belong = organization->belong
-    permission visit = guest + organization->support
-    permission barred = organization->barred
-    permission closed = organization->closed
-    permission share_links = organization->share_links
+    permission _visit = guest + organization->_support
 
-    permission read = ((read_access & belong) + visit) - barred
-    permission add_document = (edit_access & belong) - closed
-    permission manage = (manage_access & belong) - closed
+    permission read = ((_read_access & organization->belong) + _visit) - organization->suspended
+    permission add_document = (_edit_access & organization->belong) - organization->_closed
+    permission manage = (_manage_access & organization->belong) - organization->_closed
     // A customer who does not pay can still export their data.
-    permission export = export_access & belong & organization->export_feature
+    permission export = _export_access & organization->belong & organization->plan->with_export
+  }
+
+  /** Who is an editor or a viewer of a folder has that role for everything in it. */
+  definition folder {
+    relation project: project
+    // A folder at the top of its project has no parent.
+    relation parent: folder
+    relation editor: user | team#member
+    relation viewer: user | team#member
+
+    permission _edit_access = editor + parent->_edit_access
+    permission _read_access = viewer + editor + parent->_read_access
+
+    permission read = (((_read_access + project->_read_access) & project->organization->belong) + project->_visit) - project->organization->suspended
+    // Who may rename the folder, and put documents and folders into it.
+    permission edit = ((_edit_access + project->_edit_access) & project->organization->belong) - project->organization->_closed
+    // Who may share, move and delete the folder.
+    permission manage = (project->_manage_access & project->organization->belong) - project->organization->_closed
   }
 
   definition document {
     relation project: project
+    // A document at the top of its project has no folder.
+    relation folder: folder
     relation author: user
     relation editor: user | user with expiration | team#member
     relation viewer: user | user with expiration | team#member | organization#belong
@@ -208,18 +217,18 @@ schema: |-
     relation guest_viewer: user with expiration
     relation link: user:* with opened_link | user:* with opened_link and expiration
 
-    permission edit_access = author + editor + project->edit_access
-    permission comment_access = edit_access + project->comment_access
-    permission read_access = viewer + comment_access + project->read_access
-    permission visit = guest_viewer + guest_editor + project->visit + (link & project->share_links)
+    permission _edit_access = author + editor + folder->_edit_access + project->_edit_access
+    permission _comment_access = _edit_access + project->_comment_access
+    permission _read_access = viewer + _comment_access + folder->_read_access + project->_read_access
+    permission _visit = guest_viewer + guest_editor + project->_visit + (link & project->organization->_share_links)
 
-    permission read = ((read_access & project->belong) + visit) - project->barred
-    permission comment = ((comment_access & project->belong) + guest_editor) - project->closed
-    permission edit = ((edit_access & project->belong) + guest_editor) - project->closed
+    permission read = ((_read_access & project->organization->belong) + _visit) - project->organization->suspended
+    permission comment = ((_comment_access & project->organization->belong) + guest_editor) - project->organization->_closed
+    permission edit = ((_edit_access & project->organization->belong) + guest_editor) - project->organization->_closed
     // A guest who may edit cannot share.
-    permission share = ((author + project->manage_access) & project->belong) - project->closed
+    permission share = ((author + project->_manage_access) & project->organization->belong) - project->organization->_closed
     // An author can delete the document while they work in the project.
-    permission delete = (((author & project->edit_access) + project->delete_access) & project->belong) - project->closed
+    permission delete = (((author & project->_edit_access) + project->_delete_access) & project->organization->belong) - project->organization->_closed
   }
 
 relationships: |-
@@ -317,6 +326,17 @@ relationships: |-
   document:welcome#project@project:handbook
   document:welcome#author@user:emma
 
+  // Folders: drafts is in specs. bill edits specs, and pia sees it.
+  folder:specs#project@project:apollo
+  folder:specs#editor@user:bill
+  folder:specs#viewer@user:pia
+  folder:specs#editor@user:sue
+  folder:drafts#project@project:apollo
+  folder:drafts#parent@folder:specs
+  folder:drafts#viewer@user:pam
+  document:sketch#project@project:apollo
+  document:sketch#folder@folder:drafts
+
   // lars has left acme, but the other tuples were not deleted.
   team:acme/product#lead@user:lars
   team:acme/product#member@user:lars
@@ -324,6 +344,7 @@ relationships: |-
   project:apollo#manager@user:lars
   document:roadmap#author@user:lars
   document:budget#editor@user:lars
+  folder:specs#editor@user:lars
 
   // Support: sven has a case, the case of sita has expired, and stan has one but has left the vendor.
   organization:acme#support_case@user:sven[break_glass:{"ticket":"T-481"}][expiration:2099-01-01T00:00:00Z]
@@ -355,6 +376,7 @@ relationships: |-
   organization:cedar#links_off@user:*
   project:cedar/ops#organization@organization:cedar
   project:cedar/ops#contributor@user:carl
+  folder:cedar/old#project@project:cedar/ops
   document:cedar/runbook#project@project:cedar/ops
   document:cedar/runbook#author@user:carl
   document:cedar/runbook#link@user:*[opened_link:{"link":"c4Mn"}]
@@ -362,15 +384,13 @@ relationships: |-
 assertions:
   assertTrue:
     # Plans: a feature is on for everybody whose organization has the plan
-    - plan:business#define_roles@user:anybody
-    - plan:business#share_links@user:anybody
-    - plan:business#export@user:anybody
-    - plan:business#add_projects@user:anybody
-    - 'plan:free#add_projects@user:anybody with {"used": 2}'
-    - organization:acme#share_links@user:anybody
-    - organization:acme#export_feature@user:anybody
-    - project:apollo#share_links@user:anybody
-    - platform:main#assist@user:sven
+    - plan:business#with_roles@user:anybody
+    - plan:business#with_links@user:anybody
+    - plan:business#with_export@user:anybody
+    - plan:business#with_projects@user:anybody
+    - 'plan:free#with_projects@user:anybody with {"used": 2}'
+    - organization:acme#_share_links@user:anybody
+    - platform:main#engineer@user:sven
     # Built-in roles
     - organization:acme#belong@user:emma
     - organization:acme#belong@user:bill
@@ -385,60 +405,57 @@ assertions:
     # The free plan allows a few projects
     - 'organization:birch#add_project@user:bea with {"used": 2}'
     # Collected in the organization: admins, and the custom roles that apply everywhere
-    - organization:acme#manage_access@user:olga
-    - organization:acme#edit_access@user:adam
-    - organization:acme#edit_access@user:wim
-    - organization:acme#comment_access@user:adam
-    - organization:acme#comment_access@user:wim
-    - organization:acme#comment_access@user:rolf
-    - organization:acme#delete_access@user:adam
-    - organization:acme#delete_access@user:arne
-    - organization:acme#export_access@user:adam
-    - organization:acme#export_access@user:arne
-    - organization:acme#read_access@user:arne
-    - organization:acme#barred@user:sue
-    - organization:acme#closed@user:sue
-    - organization:cedar#closed@user:anybody
+    - organization:acme#_manage_access@user:olga
+    - organization:acme#_edit_access@user:adam
+    - organization:acme#_edit_access@user:wim
+    - organization:acme#_comment_access@user:adam
+    - organization:acme#_comment_access@user:wim
+    - organization:acme#_comment_access@user:rolf
+    - organization:acme#_delete_access@user:adam
+    - organization:acme#_delete_access@user:arne
+    - organization:acme#_export_access@user:adam
+    - organization:acme#_export_access@user:arne
+    - organization:acme#_read_access@user:arne
+    - organization:acme#suspended@user:sue
+    - organization:acme#_closed@user:sue
+    - organization:cedar#_closed@user:anybody
     # Teams
     - team:acme/product#member@user:dan
     - team:acme/product#manage@user:lea
     - team:acme/product#manage@user:adam
     - team:acme/design#mention@user:emma
     # The switches of a role, and what they include
-    - role:acme/reviewer#gives_comment@user:anybody
-    - role:acme/reviewer#gives_read@user:anybody
-    - role:acme/writer#gives_edit@user:anybody
-    - role:acme/archivist#gives_delete@user:anybody
-    - role:acme/archivist#gives_export@user:anybody
-    - role:acme/reader#gives_read@user:anybody
-    - role:acme/cleaner#gives_read@user:anybody
-    - role:acme/exporter#gives_read@user:anybody
+    - role:acme/reviewer#_gives_comment@user:anybody
+    - role:acme/reviewer#_gives_read@user:anybody
+    - role:acme/writer#can_edit@user:anybody
+    - role:acme/archivist#can_delete@user:anybody
+    - role:acme/archivist#can_export@user:anybody
+    - role:acme/reader#_gives_read@user:anybody
+    - role:acme/cleaner#_gives_read@user:anybody
+    - role:acme/exporter#_gives_read@user:anybody
     - role:acme/reviewer#define@user:adam
     - role:acme/reviewer#assign@user:adam
     - role:birch/tester#assign@user:bea
     # A binding: the holders have what the role allows
-    - role_binding:acme/1#read@user:dan
-    - role_binding:acme/1#comment@user:dan
-    - role_binding:acme/1#comment@user:rita
-    - role_binding:acme/2#delete@user:arne
-    - role_binding:acme/2#export@user:arne
-    - role_binding:acme/3#edit@user:wim
+    - role_binding:acme/1#_read@user:dan
+    - role_binding:acme/1#_comment@user:dan
+    - role_binding:acme/1#_comment@user:rita
+    - role_binding:acme/2#_delete@user:arne
+    - role_binding:acme/2#_export@user:arne
+    - role_binding:acme/3#_edit@user:wim
     # Collected in the project: its own bindings and those of the organization
-    - project:apollo#manage_access@user:mona
-    - project:apollo#edit_access@user:emma
-    - project:handbook#edit_access@user:pia
-    - project:apollo#comment_access@user:lea
-    - project:apollo#comment_access@user:wim
-    - project:apollo#comment_access@user:rolf
-    - project:apollo#delete_access@user:arne
-    - project:handbook#delete_access@user:pam
-    - project:apollo#export_access@user:arne
-    - project:handbook#export_access@user:pam
-    - project:apollo#visit@user:gus
-    - project:apollo#belong@user:emma
-    - project:handbook#read_access@user:pam
-    - project:apollo#barred@user:sue
-    - project:cedar/ops#closed@user:carl
+    - project:apollo#_manage_access@user:mona
+    - project:apollo#_edit_access@user:emma
+    - project:handbook#_edit_access@user:pia
+    - project:apollo#_comment_access@user:lea
+    - project:apollo#_comment_access@user:wim
+    - project:apollo#_comment_access@user:rolf
+    - project:apollo#_delete_access@user:arne
+    - project:handbook#_delete_access@user:pam
+    - project:apollo#_export_access@user:arne
+    - project:handbook#_export_access@user:pam
+    - project:apollo#_visit@user:gus
+    - project:handbook#_read_access@user:pam
     # Projects
     - project:apollo#read@user:emma
     - project:apollo#read@user:gus
@@ -459,10 +476,10 @@ assertions:
     - organization:cedar#pay@user:boris
     - project:cedar/ops#export@user:cleo
     # Documents
-    - document:roadmap#edit_access@user:emma
-    - document:roadmap#comment_access@user:dan
-    - document:roadmap#read_access@user:dan
-    - document:roadmap#visit@user:gus
+    - document:roadmap#_edit_access@user:emma
+    - document:roadmap#_comment_access@user:dan
+    - document:roadmap#_read_access@user:dan
+    - document:roadmap#_visit@user:gus
     - document:roadmap#read@user:emma
     - document:roadmap#read@user:gus
     - document:roadmap#read@user:dan
@@ -479,39 +496,52 @@ assertions:
     - document:roadmap#share@user:mona
     - document:roadmap#delete@user:emma
     - document:roadmap#delete@user:arne
+    # Folders: a role on a folder reaches all that is in it
+    - folder:drafts#_edit_access@user:bill
+    - folder:drafts#_read_access@user:pia
+    - folder:specs#edit@user:bill
+    - folder:drafts#edit@user:bill
+    - folder:drafts#read@user:bill
+    - folder:drafts#read@user:pia
+    - document:sketch#edit@user:bill
+    - document:sketch#read@user:pia
+    - document:sketch#read@user:pam
+    # Folders: the roles of the project apply, too
+    - folder:drafts#read@user:dan
+    - folder:drafts#read@user:gus
+    - folder:drafts#edit@user:emma
+    - folder:drafts#manage@user:mona
     # By link
     - 'document:roadmap#read@user:stranger with {"opened": ["x1", "r7Yq"]}'
     # Support
-    - 'organization:acme#support@user:sven with {"working_on": "T-481", "second_factor": true}'
+    - 'organization:acme#_support@user:sven with {"working_on": "T-481", "second_factor": true}'
     - 'document:roadmap#read@user:sven with {"working_on": "T-481", "second_factor": true}'
   assertCaveated:
     # The usage of the plan is unknown
-    - plan:free#add_projects@user:anybody
+    - plan:free#with_projects@user:anybody
     - organization:birch#add_project@user:bea
     # The links that the session has opened are unknown
     - document:roadmap#read@user:stranger
-    - document:roadmap#visit@user:stranger
+    - document:roadmap#_visit@user:stranger
     # Support, with a part of the context
-    - 'organization:acme#support@user:sven with {"working_on": "T-481"}'
-    - 'project:apollo#visit@user:sven with {"second_factor": true}'
+    - 'organization:acme#_support@user:sven with {"working_on": "T-481"}'
+    - 'project:apollo#_visit@user:sven with {"second_factor": true}'
     - project:apollo#read@user:sven
     - document:welcome#read@user:sven
   assertFalse:
     # Not in the free plan, or above its quota
-    - plan:free#define_roles@user:anybody
-    - plan:free#share_links@user:anybody
-    - plan:free#export@user:anybody
-    - 'plan:free#add_projects@user:anybody with {"used": 3}'
+    - plan:free#with_roles@user:anybody
+    - plan:free#with_links@user:anybody
+    - plan:free#with_export@user:anybody
+    - 'plan:free#with_projects@user:anybody with {"used": 3}'
     - 'organization:birch#add_project@user:bea with {"used": 3}'
     - organization:birch#define_role@user:bea
     - role:birch/tester#define@user:bea
-    - organization:birch#export_feature@user:bea
     - project:birch/web#export@user:bea
-    - organization:birch#share_links@user:bea
+    - organization:birch#_share_links@user:bea
     - 'document:birch/ideas#read@user:stranger with {"opened": ["i9Zt"]}'
     # Links are not allowed
-    - organization:cedar#share_links@user:anybody
-    - project:cedar/ops#share_links@user:anybody
+    - organization:cedar#_share_links@user:anybody
     - 'document:cedar/runbook#read@user:stranger with {"opened": ["c4Mn"]}'
     # Built-in roles
     - organization:acme#belong@user:gus
@@ -520,14 +550,14 @@ assertions:
     - organization:acme#transfer@user:adam
     - organization:acme#add_project@user:bill
     - organization:acme#define_role@user:emma
-    - organization:acme#manage_access@user:emma
-    - organization:acme#edit_access@user:arne
-    - organization:acme#comment_access@user:arne
-    - organization:acme#delete_access@user:wim
-    - organization:acme#export_access@user:wim
-    - organization:acme#read_access@user:emma
-    - organization:acme#barred@user:emma
-    - organization:acme#closed@user:emma
+    - organization:acme#_manage_access@user:emma
+    - organization:acme#_edit_access@user:arne
+    - organization:acme#_comment_access@user:arne
+    - organization:acme#_delete_access@user:wim
+    - organization:acme#_export_access@user:wim
+    - organization:acme#_read_access@user:emma
+    - organization:acme#suspended@user:emma
+    - organization:acme#_closed@user:emma
     # Users of one customer have no access to data of another
     - organization:birch#belong@user:olga
     - project:birch/web#read@user:adam
@@ -547,14 +577,13 @@ assertions:
     - 'document:roadmap#read@user:sue with {"opened": ["r7Yq"]}'
     # A former member has no access, whatever was granted
     - team:acme/product#manage@user:lars
-    - project:apollo#belong@user:lars
-    - project:apollo#visit@user:lars
+    - project:apollo#_visit@user:lars
     - project:apollo#read@user:lars
     - project:apollo#add_document@user:lars
     - project:apollo#manage@user:lars
     - project:apollo#export@user:lars
     - project:handbook#export@user:lars
-    - document:budget#visit@user:lars
+    - document:budget#_visit@user:lars
     - document:budget#read@user:lars
     - document:budget#comment@user:lars
     - document:budget#edit@user:lars
@@ -574,45 +603,58 @@ assertions:
     - team:acme/design#member@user:lea
     - team:acme/design#mention@user:gus
     # Roles
-    - role:acme/reviewer#gives_edit@user:anybody
-    - role:acme/reviewer#gives_delete@user:anybody
-    - role:acme/reviewer#gives_export@user:anybody
-    - role:acme/archivist#gives_comment@user:anybody
-    - role:birch/tester#gives_read@user:anybody
+    - role:acme/reviewer#can_edit@user:anybody
+    - role:acme/reviewer#can_delete@user:anybody
+    - role:acme/reviewer#can_export@user:anybody
+    - role:acme/archivist#_gives_comment@user:anybody
+    - role:birch/tester#_gives_read@user:anybody
     - role:acme/reviewer#define@user:lea
     - role:acme/reviewer#assign@user:lea
     # Bindings: not a holder, an expired holder, not included in the role
-    - role_binding:acme/1#read@user:emma
-    - role_binding:acme/1#comment@user:ralf
-    - role_binding:acme/1#edit@user:dan
-    - role_binding:acme/1#delete@user:dan
-    - role_binding:acme/1#export@user:dan
+    - role_binding:acme/1#_read@user:emma
+    - role_binding:acme/1#_comment@user:ralf
+    - role_binding:acme/1#_edit@user:dan
+    - role_binding:acme/1#_delete@user:dan
+    - role_binding:acme/1#_export@user:dan
     # A switch covers users, so a team as a subject gets nothing through a role
-    - role_binding:acme/1#comment@team:acme/product#member
+    - role_binding:acme/1#_comment@team:acme/product#member
     # Projects
-    - project:apollo#manage_access@user:emma
-    - project:apollo#edit_access@user:dan
-    - project:apollo#comment_access@user:gus
-    - project:apollo#delete_access@user:emma
-    - project:apollo#export_access@user:emma
-    - project:apollo#read_access@user:bill
-    - project:apollo#barred@user:gus
-    - project:apollo#closed@user:gus
+    - project:apollo#_manage_access@user:emma
+    - project:apollo#_edit_access@user:dan
+    - project:apollo#_comment_access@user:gus
+    - project:apollo#_delete_access@user:emma
+    - project:apollo#_export_access@user:emma
+    - project:apollo#_read_access@user:bill
     - project:apollo#read@user:bill
     - project:apollo#read@user:gone
     - project:apollo#read@user:finn
     - project:handbook#read@user:gus
     # A role granted in one project has no effect in another
     - document:welcome#comment@user:lea
-    - project:apollo#delete_access@user:pam
-    - project:apollo#edit_access@user:pia
+    - project:apollo#_delete_access@user:pam
+    - project:apollo#_edit_access@user:pia
     - project:apollo#add_document@user:dan
     - project:apollo#manage@user:emma
     - project:apollo#export@user:emma
+    # Folders: a role reaches neither upwards nor beyond the folder
+    - folder:drafts#_edit_access@user:pia
+    - folder:specs#_read_access@user:pam
+    - folder:specs#read@user:pam
+    - folder:drafts#edit@user:pia
+    - folder:specs#manage@user:bill
+    - document:sketch#edit@user:pia
+    - document:roadmap#edit@user:bill
+    # Folders: a suspended member, a former member, a frozen organization
+    - folder:drafts#read@user:sue
+    - folder:drafts#read@user:lars
+    - folder:drafts#edit@user:lars
+    - folder:drafts#manage@user:lars
+    - folder:cedar/old#edit@user:carl
+    - folder:cedar/old#manage@user:cleo
     # Documents: an archivist can delete but not write
-    - document:roadmap#edit_access@user:gus
-    - document:roadmap#comment_access@user:gus
-    - 'document:roadmap#read_access@user:finn with {"opened": []}'
+    - document:roadmap#_edit_access@user:gus
+    - document:roadmap#_comment_access@user:gus
+    - 'document:roadmap#_read_access@user:finn with {"opened": []}'
     - document:roadmap#comment@user:gus
     - document:roadmap#comment@user:arne
     - document:roadmap#edit@user:dan
@@ -632,8 +674,8 @@ assertions:
     - 'document:roadmap#read@user:sven with {"working_on": "T-481", "second_factor": false, "opened": []}'
     - 'document:roadmap#read@user:sita with {"working_on": "T-112", "second_factor": true, "opened": []}'
     - 'document:roadmap#read@user:stan with {"working_on": "T-481", "second_factor": true, "opened": []}'
-    - platform:main#assist@user:stan
-    - organization:acme#support@user:stan
+    - platform:main#engineer@user:stan
+    - organization:acme#_support@user:stan
     - 'document:roadmap#edit@user:sven with {"working_on": "T-481", "second_factor": true}'
     - 'project:birch/web#read@user:sven with {"working_on": "T-481", "second_factor": true}'
 
@@ -641,12 +683,12 @@ validation:
   # The subjects of a permission, and the relations through which they have it.
   organization:acme#transfer:
     - "[user:olga] is <organization:acme#owner>"
-  role_binding:acme/1#comment:
+  role_binding:acme/1#_comment:
     - "[user:dan] is <team:acme/design#member>"
     - "[user:lars] is <team:acme/product#member>"
     - "[user:lea] is <team:acme/product#member>"
     - "[user:rita] is <role_binding:acme/1#holder>"
-  organization:acme#read_access:
+  organization:acme#_read_access:
     - "[user:adam] is <organization:acme#admin>"
     - "[user:arne] is <role_binding:acme/2#holder>"
     - "[user:olga] is <organization:acme#owner>"
@@ -692,16 +734,24 @@ validation:
     - "[user:carl] is <document:cedar/runbook#author>/<organization:cedar#member>/<project:cedar/ops#contributor>"
     - "[user:cleo] is <organization:cedar#owner>"
 
+# An object has at most one tuple in each of these relations.
+single:
+  - folder#parent
+  - folder#project
+  - document#folder
+
 # What must never be possible, whatever tuples are stored.
 never:
   # A suspended member loses everything
   - organization: (belong + administer + pay + transfer + add_project + define_role) & suspended
   - project: (read + add_document + manage) & organization->suspended
-  - document: read & project->barred
+  - folder: (read + edit + manage) & project->organization->suspended
+  - document: read & project->organization->suspended
   # Nothing changes in a frozen organization
   - organization: (add_project + define_role) & frozen
   - project: (add_document + manage) & organization->frozen
-  - document: (comment + edit + share + delete) & project->closed
+  - folder: (edit + manage) & project->organization->frozen
+  - document: (comment + edit + share + delete) & project->organization->_closed
   # Whoever may edit may comment, and whoever may comment may read
   - document: edit - comment
   - document: comment - read

@@ -76,13 +76,13 @@ func (g *Graph) hasSameSymbols(other *Graph) bool {
 // newCompiler declares the types, relations and shapes of s. This is the only step of the
 // compilation that uses the symbol table.
 func newCompiler(pacer *pace.Pacer, s *schema.Schema, symbols *store.Symbols) (*compiler, error) {
-	g := &Graph{id: graphCount.Add(1), schema: s, syms: symbols}
+	g := &Graph{id: graphCount.Add(1), schema: s, lowered: schema.Lower(s), syms: symbols}
 	g.typeIndex = map[string]int32{}
 	g.caveats = map[string]*schema.CompiledCaveat{}
 	g.depends.Store(&map[dependsKey]dependsOn{})
 	g.reverseIndexes.Store(&map[goal]*reverseIndex{})
 	c := &compiler{g: g, pacer: pacer, arrows: map[arrowID]span{}, shared: map[sharedRewrite]int32{}}
-	parts := s.Parts()
+	parts := g.lowered.Parts()
 	g.allowance = allowanceOf(parts)
 	g.compiledBytes = parts.TreeBytes + parts.CaveatBytes
 	c.ownBytes = (parts.Relations+parts.Terms)*ownTermBytes + parts.Uses*useBytes
@@ -178,18 +178,30 @@ func (c *compiler) declare() error {
 		g.caveats[cav.Name] = compiled
 		g.compiledBytes += schema.PatternBytes(cav)
 	}
-	for i, d := range g.schema.Definitions {
+	for i, d := range g.lowered.Definitions {
 		c.pacer.Step(1)
 		g.typeIndex[d.Name] = int32(i)
 		t := typeInfo{name: d.Name, sym: g.syms.Intern(d.Name), relations: map[string]int32{}}
 		for _, r := range d.Relations {
 			c.pacer.Step(1)
-			t.relations[r.Name] = int32(len(g.programs))
+			t.declare(r, int32(len(g.programs)))
 			g.programs = append(g.programs, program{typ: int32(i), name: r.Name, source: r})
 		}
 		g.types = append(g.types, t)
 	}
 	return nil
+}
+
+// declare records that p is the program of r.
+func (t *typeInfo) declare(r *schema.Relation, p int32) {
+	if !r.IsHelper() {
+		t.relations[r.Name] = p
+		return
+	}
+	if t.helpers == nil {
+		t.helpers = map[string]int32{}
+	}
+	t.helpers[r.Name] = p
 }
 
 // declareShapes creates the shapes of relation p, sorted by form.
@@ -428,7 +440,11 @@ func (g *Graph) hopsOf(p int32, e *schema.Arrow) []hop {
 		if g.shapes[i].form == wildcard {
 			continue
 		}
-		target, ok := g.types[g.shapes[i].typ].relations[e.Target]
+		typ := &g.types[g.shapes[i].typ]
+		target, ok := typ.relations[e.Target]
+		if !ok {
+			target, ok = typ.helpers[e.Target]
+		}
 		if !ok {
 			target = -1
 		}

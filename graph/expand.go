@@ -140,6 +140,13 @@ func (x *expander) add(t *Tree) *Tree {
 func (x *expander) fill(p pending, follow bool) {
 	t, a := p.tree, p.atom
 	pr := &x.w.g.programs[a.program]
+	if pr.source.IsHelper() {
+		// The node shows the rest of the chain. It has no name, so it cannot be referred to.
+		rest := pr.source.Rewrite.(*schema.Arrow) // schema.Lower gives helpers no other expression
+		t.Kind, t.Text = TreeArrow, pr.describe()
+		x.arrow(t, rest, a, follow)
+		return
+	}
 	t.Object, t.Relation = x.w.object(a.object), pr.name
 	if x.seen[a] || x.isShallow && x.steps > 0 {
 		t.Kind = TreeSeen

@@ -67,6 +67,10 @@ func (t *Tree) title() string {
 		if t.Tuple != nil {
 			return t.Tuple.Subject.String() + " (nobody: " + t.Tuple.Subject.Type + " has no such relation or permission)"
 		}
+	case TreeArrow:
+		if t.Tuple != nil {
+			return oneLine(t.Text) + " of " + t.Tuple.Subject.Object().String()
+		}
 	case TreeSubject:
 		return t.Tuple.Subject.String()
 	}

@@ -26,7 +26,7 @@ const (
 	TreeDirect
 	// TreeArrow contains the subjects that are in any child, and has one child for each tuple on the left
 	// of the arrow. The child is the expansion of the target, a TreeSubject if the tuple is not followed,
-	// or a TreeNil if the subject's type lacks the target.
+	// or a TreeNil if the subject's type lacks the target. In a chain, the target is the TreeArrow of its rest.
 	TreeArrow
 	// TreeAll has the same children as a TreeArrow, but contains only the subjects that are in every
 	// child. Without children it is empty.

@@ -51,6 +51,9 @@ func (x *explainer) atom(a atom, pos position) *Step {
 	if p.source.IsPermission() {
 		s.Kind = StepPermission
 	}
+	if p.source.IsHelper() {
+		s = &Step{Kind: StepArrow, Text: s.Text}
+	}
 	if x.w.member(a.program, a.object).truth == allowed {
 		s.Kind, s.Outcome = StepMember, OutcomeAllowed
 		return s
@@ -71,6 +74,12 @@ func (x *explainer) atom(a atom, pos position) *Step {
 		// The step has the error of the depth limit, and there is nothing below it to show.
 	case x.isFull(pos):
 		s.Kind, s.Note = StepSkipped, noteFull
+	case p.source.IsHelper():
+		// A helper has no name that another step could refer to, so its arrow takes its place each time.
+		x.explain(s, a, position{depth: pos.depth, level: pos.level + 1})
+		if len(s.Children) > 0 {
+			return s.Children[0]
+		}
 	default:
 		x.inProgress[a] = true
 		x.explain(s, a, position{depth: pos.depth, level: pos.level + 1})

@@ -18,6 +18,7 @@ const (
 	// StepExclusion allows the subjects if the first child does and the second does not.
 	StepExclusion
 	// StepArrow allows the subjects if any child does. Its children are the tuples that the arrow follows.
+	// In a chain, each of them leads to the StepArrow of the rest.
 	StepArrow
 	// StepAll allows the subjects if it has children and all of them do.
 	StepAll

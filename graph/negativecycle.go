@@ -28,8 +28,9 @@ func (w *walk) abortForSolver(index int32) value {
 	}
 	var path []string
 	for _, i := range m.stack[from:] {
-		e := &m.entries[i]
-		path = append(path, w.nameOf(atom{e.program, e.object}))
+		if e := &m.entries[i]; !w.g.programs[e.program].source.IsHelper() {
+			path = append(path, w.nameOf(atom{e.program, e.object}))
+		}
 	}
 	w.cycle = w.fail(&NegativeCycleError{path})
 	return value{truth: aborted}

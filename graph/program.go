@@ -22,6 +22,8 @@
 package graph
 
 import (
+	"maps"
+	"slices"
 	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/schema"
@@ -33,7 +35,9 @@ import (
 type Graph struct {
 	id     uint64
 	schema *schema.Schema
-	syms   *store.Symbols
+	// lowered is the schema with the helpers of its chains. Each helper has a program.
+	lowered *schema.Schema
+	syms    *store.Symbols
 	tables
 
 	// These fields are caches, which are filled on first use.
@@ -90,6 +94,8 @@ type typeInfo struct {
 	sym  store.Sym
 	// relations maps the name of each relation and permission to its program.
 	relations map[string]int32
+	// helpers maps the name of each helper of a chain to its program. Only arrows may look there.
+	helpers map[string]int32
 	// wildcards is set if some relation accepts the wildcard of this type.
 	wildcards bool
 
@@ -228,6 +234,27 @@ type hop struct {
 
 // Schema returns the schema that g was compiled from. Do not modify it.
 func (g *Graph) Schema() *schema.Schema { return g.schema }
+
+// Lowered returns a graph that shares the programs of g, but whose schema has the helpers of its chains, and
+// whose questions may name them. It is for analyses that follow one arrow at a time, and must not answer a user's
+// question. If the schema has no helpers, Lowered returns g.
+func (g *Graph) Lowered() *Graph {
+	if g.lowered == g.schema {
+		return g
+	}
+	l := &Graph{id: graphCount.Add(1), schema: g.lowered, lowered: g.lowered, syms: g.syms, tables: g.tables, allowance: g.allowance}
+	l.depends.Store(&map[dependsKey]dependsOn{})
+	l.reverseIndexes.Store(&map[goal]*reverseIndex{})
+	l.searchMode.Store(g.searchMode.Load())
+	l.types = slices.Clone(g.types)
+	for i := range l.types {
+		if t := &l.types[i]; t.helpers != nil {
+			t.relations = maps.Clone(t.relations)
+			maps.Copy(t.relations, t.helpers)
+		}
+	}
+	return l
+}
 
 // ID returns a number that identifies the compiled schema in this process.
 func (g *Graph) ID() uint64 { return g.id }

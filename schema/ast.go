@@ -28,8 +28,10 @@ type Schema struct {
 
 // IsOpenFGA reports whether s has the directive "use openfga". It enables the expression This, any name
 // that is valid in a tuple, and OpenFGA's rules for caveats.
-func (s *Schema) IsOpenFGA() bool {
-	return slices.ContainsFunc(s.Uses, func(u Use) bool { return u.Flag == "openfga" })
+func (s *Schema) IsOpenFGA() bool { return s.uses("openfga") }
+
+func (s *Schema) uses(flag string) bool {
+	return slices.ContainsFunc(s.Uses, func(u Use) bool { return u.Flag == flag })
 }
 
 // Decl is a *Definition, a *Partial, a *Caveat or an *Import.
@@ -136,7 +138,10 @@ type Ref struct {
 // Arrow follows the relation Tupleset to other objects and evaluates Target on each of them. It grants
 // a subject if any of these objects does, and is written tupleset->target or tupleset.any(target).
 type Arrow struct {
-	Tupleset, Target string
+	Tupleset string
+	// Target is the name of a relation or permission. In a chain such as a->b->c it is the rest of the chain,
+	// "b->c", which is the name of a permission only in the result of Lower.
+	Target string
 	// All says that the arrow was written as tupleset.all(target). It then grants a subject only if
 	// there is at least one object and all objects grant the subject.
 	All bool
@@ -144,6 +149,8 @@ type Arrow struct {
 	Any       bool
 	Pos       Pos
 	TargetPos Pos
+	// ChainPos holds the positions of the third and later names of a chain.
+	ChainPos []Pos
 }
 
 // Nil grants no subject.

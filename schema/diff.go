@@ -91,6 +91,7 @@ func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 		pause: pause, old: newSide(old), new: newSide(new),
 		dependents: map[member][]dependent{}, seeds: map[changeSource][]seed{}, sameCaveats: map[string]bool{},
 	}
+	d.oldArrows, d.newArrows = newArrowInliner(d.old, d.new), newArrowInliner(d.new, d.old)
 	for _, def := range new.Definitions {
 		if err := d.compareDefinition(def); err != nil {
 			return nil, err
@@ -114,25 +115,35 @@ func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 // member identifies a relation or permission.
 type member struct{ typ, name string }
 
+// arrowMember returns a name for an arrow of the type typ that no relation, permission or helper has. It is the
+// same for .any() and "->".
+func arrowMember(typ string, a *Arrow) member {
+	if a.All {
+		return member{typ, a.Tupleset + ".all(" + a.Target + ")"}
+	}
+	return member{typ, a.Tupleset + ".any(" + a.Target + ")"}
+}
+
 // A changeSource identifies where a change originates. It is a member or, if typ is empty, a caveat.
 type changeSource = member
 
 // A side is the old or the new schema, indexed by name.
 type side struct {
-	schema  *Schema
-	defs    map[string]*Definition
+	schema *Schema
+	defs   map[string]*Definition
+	// rels also has the helpers, which schema and defs lack.
 	rels    map[string]map[string]*Relation
 	caveats map[string]*Caveat
 }
 
 func newSide(s *Schema) *side {
 	out := &side{schema: s, defs: map[string]*Definition{}, rels: map[string]map[string]*Relation{}, caveats: map[string]*Caveat{}}
-	for _, d := range s.Definitions {
+	for i, d := range Lower(s).Definitions {
 		rels := map[string]*Relation{}
 		for _, r := range d.Relations {
 			rels[r.Name] = r
 		}
-		out.defs[d.Name] = d
+		out.defs[d.Name] = s.Definitions[i]
 		out.rels[d.Name] = rels
 	}
 	for _, c := range s.Caveats {
@@ -148,6 +159,8 @@ type differ struct {
 	pause    func() error
 	old, new *side
 	changes  []Change
+
+	oldArrows, newArrows *arrowInliner
 
 	// dependents maps each member that both schemas have to the members that depend on it.
 	dependents map[member][]dependent
@@ -207,14 +220,14 @@ func declKindOf(r *Relation) DeclKind {
 // compareMember compares the two versions of a member that both schemas have. It also records what the
 // member depends on.
 func (d *differ) compareMember(m member, old, new *Relation) {
-	newForm := &formBuilder{forms: newForms(), relations: d.new.rels[m.typ], other: d.old.rels[m.typ]}
+	newForm := &formBuilder{forms: newForms(), typ: m.typ, arrows: d.newArrows, relations: d.new.rels[m.typ], other: d.old.rels[m.typ]}
 	kinds := d.kindsOf(old, new)
 
 	// Compare the expressions. same is true if they agree on who is allowed and who is denied.
 	dir, same := direction(0), true
 	if !sameExpr(old, new) {
 		newForm.isAcyclic = func(arrow string) bool { return d.isAcyclic(m, arrow) }
-		oldForm := &formBuilder{forms: newForm.forms, relations: d.old.rels[m.typ], other: d.new.rels[m.typ]}
+		oldForm := &formBuilder{forms: newForm.forms, typ: m.typ, arrows: d.oldArrows, relations: d.old.rels[m.typ], other: d.new.rels[m.typ]}
 		dir, same = newForm.compare(oldForm.body(old), newForm.body(new))
 	}
 
@@ -225,7 +238,7 @@ func (d *differ) compareMember(m member, old, new *Relation) {
 			d.addKindDependencies(m, new, kinds, negative)
 			return
 		}
-		d.addDependency(m, e, negative)
+		d.addDependency(m, m.typ, e, negative)
 	})
 	if dir == 0 {
 		return

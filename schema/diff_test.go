@@ -120,7 +120,7 @@ func TestCompare_ClaimsWhatHoldsForAllValues(t *testing.T) {
 			s := parseValid(t, "use self\ndefinition d { permission x = "+expr+"\n}")
 			return s.Definitions[0].Relations[0]
 		}
-		f := &formBuilder{forms: newForms(), relations: map[string]*Relation{}}
+		f := newLoneBuilder()
 		f.isAcyclic = func(string) bool { return true }
 		got, same := f.compare(f.body(parse(c.old)), f.body(parse(c.new)))
 		if got != c.want || same != c.same {
@@ -140,7 +140,7 @@ func TestCompare_ClaimsHoldForAllValues(t *testing.T) {
 		pairs = 800
 	}
 	for i := range pairs {
-		f := &formBuilder{forms: newForms(), relations: map[string]*Relation{}}
+		f := newLoneBuilder()
 		f.isAcyclic = func(string) bool { return true }
 		old := randomPart(r, 3)
 		new := randomPart(r, 3)
@@ -287,7 +287,7 @@ func TestDiff_BoundsHostileExpressions(t *testing.T) {
 		parse := func(expr string) *Relation {
 			return parseValid(t, "definition d { permission x = "+expr+"\n}").Definitions[0].Relations[0]
 		}
-		f := &formBuilder{forms: newForms(), relations: map[string]*Relation{}}
+		f := newLoneBuilder()
 		f.compare(f.body(parse(pair[0])), f.body(parse(pair[1])))
 	}
 }
@@ -346,4 +346,10 @@ func TestDiff_ComparesACaveatOnce(t *testing.T) {
 	if got := allocations(500) - allocations(0); got > uses {
 		t.Errorf("a long caveat: got %v further allocations, want at most %d", got, uses)
 	}
+}
+
+// newLoneBuilder returns a builder for expressions that belong to no schema.
+func newLoneBuilder() *formBuilder {
+	empty := newSide(&Schema{})
+	return &formBuilder{forms: newForms(), arrows: newArrowInliner(empty, empty)}
 }

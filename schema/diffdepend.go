@@ -20,19 +20,15 @@ type seed struct {
 	direction direction
 }
 
-// addDependency records that m depends on e, which is an operand of its expression in the new schema.
-func (d *differ) addDependency(m member, e Expr, negative bool) {
+// addDependency records that m depends on e, which is an operand in the type typ of the new schema.
+func (d *differ) addDependency(m member, typ string, e Expr, negative bool) {
 	switch e := e.(type) {
 	case *Ref:
-		if used := (member{m.typ, e.Name}); d.inBoth(used) {
+		if used := (member{typ, e.Name}); d.inBoth(used) {
 			d.dependents[used] = append(d.dependents[used], dependent{m, negative})
 		}
 	case *Arrow:
-		arrow := member{m.typ, e.String()}
-		// Use one name for .any() and "->", which mean the same.
-		if e.Any {
-			arrow.name = (&Arrow{Tupleset: e.Tupleset, Target: e.Target}).String()
-		}
+		arrow := arrowMember(typ, e)
 		if len(d.dependents[arrow]) == 0 {
 			d.arrow(arrow, e)
 		}
@@ -41,7 +37,8 @@ func (d *differ) addDependency(m member, e Expr, negative bool) {
 }
 
 // arrow records the three things that can change an arrow's answers: its targets, the types that its
-// left side accepts, and whether those types have the target.
+// left side accepts, and whether those types have the target. The target of a chain is its rest, which a type has
+// if it has the next relation. Helpers are no use here, because only a schema that has the chain has them.
 func (d *differ) arrow(arrow member, e *Arrow) {
 	tupleset := member{arrow.typ, e.Tupleset}
 	if !d.inBoth(tupleset) {
@@ -52,19 +49,21 @@ func (d *differ) arrow(arrow member, e *Arrow) {
 		d.seeds[tupleset] = append(d.seeds[tupleset], seed{arrow, dir})
 	}
 	for _, t := range kinds.caveatChanged {
-		if d.new.rels[t.Type][e.Target] != nil || d.old.rels[t.Type][e.Target] != nil {
+		if d.new.rels[t.Type][e.next()] != nil || d.old.rels[t.Type][e.next()] != nil {
 			d.fromCaveat(t.Caveat, arrow)
 		}
 	}
 	seen := map[string]bool{}
 	for _, t := range d.new.relation(tupleset).Types {
-		target := member{t.Type, e.Target}
+		target := member{t.Type, e.next()}
 		if seen[t.Type] || t.Wildcard {
 			continue
 		}
 		seen[t.Type] = true
 		inOld, inNew := d.old.relation(target) != nil, d.new.relation(target) != nil
 		switch {
+		case inOld && inNew && e.Rest() != nil:
+			d.addDependency(arrow, t.Type, e.Rest(), false)
 		case inOld && inNew:
 			d.dependents[target] = append(d.dependents[target], dependent{to: arrow})
 		case inNew && d.old.defs[t.Type] != nil:
@@ -81,12 +80,12 @@ func (d *differ) arrow(arrow member, e *Arrow) {
 func (d *differ) throughKinds(k kindChange, e *Arrow) direction {
 	var dir direction
 	for _, t := range k.added {
-		if e.All || d.new.rels[t.Type][e.Target] != nil {
+		if e.All || d.new.rels[t.Type][e.next()] != nil {
 			dir |= wider
 		}
 	}
 	for _, t := range k.removed {
-		if e.All || d.old.rels[t.Type][e.Target] != nil {
+		if e.All || d.old.rels[t.Type][e.next()] != nil {
 			dir |= narrower
 		}
 	}

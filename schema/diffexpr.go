@@ -224,6 +224,8 @@ func (f *forms) disjoint(a, b int, exact bool) bool {
 // only one schema has, so that giving a name to part of an expression does not count as a change.
 type formBuilder struct {
 	*forms
+	typ    string
+	arrows *arrowInliner
 	// relations holds the members of the definition in the schema that is being converted, and other
 	// holds them in the other schema.
 	relations, other map[string]*Relation
@@ -250,8 +252,12 @@ func (f *formBuilder) expr(e Expr) int {
 		}
 		return f.intern("ref "+e.Name, formNode{kind: formAtom})
 	case *Arrow:
-		key := e.Tupleset + "->" + e.Target
-		return f.intern(fmt.Sprint("arrow ", key, e.All), formNode{kind: formAtom, arrow: key, isAll: e.All})
+		var arrows []int
+		for _, a := range f.arrows.inline(f.typ, e) {
+			key := a.Tupleset + "->" + a.Target
+			arrows = append(arrows, f.intern(fmt.Sprint("arrow ", key, a.All), formNode{kind: formAtom, arrow: key, isAll: a.All}))
+		}
+		return f.group(formUnion, arrows)
 	case *Self:
 		return f.intern("self", formNode{kind: formAtom})
 	case *This:
@@ -301,6 +307,10 @@ func (f *formBuilder) leaves(r *Relation, visit func(e Expr, negative bool)) {
 				return
 			}
 			visit(e, negative)
+		case *Arrow:
+			for _, a := range f.arrows.inline(f.typ, e) {
+				visit(a, negative)
+			}
 		case *Exclusion:
 			walk(e.Base, negative)
 			walk(e.Minus, !negative)

@@ -247,7 +247,14 @@ func (d *Definition) describeSubjects(e Expr) string {
 		if e.All {
 			return fmt.Sprintf("has %s on all of its %s", e.Target, e.Tupleset)
 		}
-		return fmt.Sprintf("has %s on its %s", e.Target, e.Tupleset)
+		names := e.Names()
+		slices.Reverse(names)
+		last := len(names) - 1
+		text := "has " + names[0] + " on "
+		for _, name := range names[1:last] {
+			text += "the " + name + " of "
+		}
+		return text + "its " + names[last]
 	case *Self:
 		return "is the " + d.Name + " itself"
 	case *This:

@@ -93,7 +93,7 @@ func (r RelationName) String() string { return r.Type + "#" + r.Name }
 func (pause Pauser) ParseInvariant(s *Schema, typ, text string) (*Invariant, error) {
 	invariant := &Invariant{Type: typ}
 	err := pace.Run(pause, func(pacer *pace.Pacer) error {
-		p := &invariantParser{parser{pacer: pacer, lex: newLexer(text), schema: s, flags: map[string]bool{}}}
+		p := &invariantParser{parser{pacer: pacer, lex: newLexer(text), schema: s, flags: map[string]bool{}, isInvariant: true}}
 		for _, u := range s.Uses {
 			p.flags[u.Flag] = true
 		}
@@ -155,6 +155,9 @@ func (p *invariantParser) invariant(invariant *Invariant) {
 			p.checkOperand(d, e)
 		}
 	}
+	if p.err == nil {
+		p.err = limitedLowering(p.schema.With(d.Name, &Relation{Rewrite: invariant.Expr})).err
+	}
 }
 
 // relationName parses "type#relation".
@@ -211,27 +214,44 @@ func (p *invariantParser) checkOperand(d *Definition, e Expr) {
 // checkArrow applies the rules for the arrows of a permission. An unknown target, which is only a warning
 // in a permission, is an error here, because a misspelled name would make the invariant true.
 func (p *invariantParser) checkArrow(d *Definition, a *Arrow) {
-	tupleset := p.findRelation(d, a.Tupleset, a.Pos)
-	if tupleset == nil {
+	if p.findRelation(d, a.Tupleset, a.Pos) == nil {
 		return
 	}
-	if tupleset.Rewrite != nil || slices.ContainsFunc(tupleset.Types, func(t TypeRestriction) bool { return t.Wildcard }) {
-		p.fail(ErrorAt(a.Pos, a.Tupleset, "the left side of an arrow must be a relation that has no expression and accepts no wildcard"))
-		return
+	for from := []*Definition{d}; a != nil && p.err == nil; a = a.Rest() {
+		from = p.followArrow(from, a)
 	}
-	hint := ""
-	for _, t := range tupleset.Types {
-		target := p.findType(t.Type, Pos{})
-		p.pacer.Step(len(target.Relations))
-		if target.Relation(a.Target) != nil {
-			return
+}
+
+// followArrow follows the first relation of a, which all the types in from have. It returns the types that it leads to
+// and that have the next name. If there are none, it fails.
+func (p *invariantParser) followArrow(from []*Definition, a *Arrow) (to []*Definition) {
+	hint, isSeen := "", map[string]bool{}
+	for _, d := range from {
+		tupleset := p.findRelation(d, a.Tupleset, a.Pos)
+		if tupleset.Rewrite != nil || slices.ContainsFunc(tupleset.Types, func(t TypeRestriction) bool { return t.Wildcard }) {
+			p.fail(ErrorAt(a.Pos, a.Tupleset, "the left side of an arrow must be a relation that has no expression and accepts no wildcard"))
+			return nil
 		}
-		if hint == "" {
-			p.pacer.Pause()
-			hint = target.SuggestRelation(a.Target)
+		for _, t := range tupleset.Types {
+			p.pacer.Step(1)
+			if isSeen[t.Type] {
+				continue
+			}
+			isSeen[t.Type] = true
+			target := p.findType(t.Type, Pos{})
+			p.pacer.Step(len(target.Relations))
+			if target.Relation(a.next()) != nil {
+				to = append(to, target)
+			} else if hint == "" && to == nil {
+				p.pacer.Pause()
+				hint = target.SuggestRelation(a.next())
+			}
 		}
 	}
-	err := ErrorAt(a.TargetPos, a.Target, "no type of %s has such a relation or permission", a.Tupleset)
-	err.Hint = hint
-	p.fail(err)
+	if to == nil {
+		err := ErrorAt(a.TargetPos, a.next(), "no type of %s has such a relation or permission", a.Tupleset)
+		err.Hint = hint
+		p.fail(err)
+	}
+	return to
 }

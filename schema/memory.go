@@ -31,10 +31,14 @@ func ParseBytes(source string) int64 {
 	if strings.Contains(source, "...") {
 		size += maxIncluded * includedBytes
 	}
+	if strings.Contains(source, flagChains) {
+		// Parts lowers the schema before anything else has been reserved.
+		size += maxHelpers * helperBytes
+	}
 	return size
 }
 
-// Parts counts the parts of a schema, with its partials expanded.
+// Parts counts the parts of a schema, with its partials expanded and its chains lowered.
 type Parts struct {
 	Definitions, Relations int64
 	// Types counts the subject types of all relations, and Terms the nodes of all expressions.
@@ -54,6 +58,7 @@ type Parts struct {
 
 // Parts counts the parts of s, which need not be valid. Its time is proportional to their number.
 func (s *Schema) Parts() Parts {
+	s = limitedLowering(s).schema()
 	parts := Parts{Definitions: int64(len(s.Definitions)), TreeBytes: commentBytes(s.Trailing)}
 	for _, p := range s.Partials {
 		parts.addTree((*Definition)(p))

@@ -3,6 +3,7 @@ package schema
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -57,17 +58,25 @@ func (d *Definition) Relation(name string) *Relation {
 	return d.Relations[i]
 }
 
-// Permissions returns the names of d's permissions, or those of its relations if it has no
-// permissions.
-func (d *Definition) Permissions() []string {
+// IsPrivate reports whether r, which belongs to s, is a private permission: a building block whose name begins with
+// "_". It can be checked, but whatever chooses permissions for a user leaves it out. OpenFGA's models have none.
+func (s *Schema) IsPrivate(r *Relation) bool { return r.IsPermission() && s.isPrivateName(r.Name) }
+
+func (s *Schema) isPrivateName(name string) bool {
+	return strings.HasPrefix(name, "_") && !s.IsOpenFGA()
+}
+
+// Permissions returns the names of the public permissions of d, which belongs to s. If d has neither public nor
+// private permissions, it returns the names of its relations.
+func (s *Schema) Permissions(d *Definition) []string {
+	if !slices.ContainsFunc(d.Relations, (*Relation).IsPermission) {
+		return relationNames(d)
+	}
 	var names []string
 	for _, r := range d.Relations {
-		if r.IsPermission() {
+		if r.IsPermission() && !s.IsPrivate(r) {
 			names = append(names, r.Name)
 		}
-	}
-	if names == nil {
-		names = relationNames(d)
 	}
 	return names
 }

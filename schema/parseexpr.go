@@ -150,31 +150,63 @@ func (p *parser) operand() Expr {
 	return p.arrow(name, pos)
 }
 
-// arrow parses what may follow a name: "->target", ".any(target)", ".all(target)".
+// arrow parses what may follow a name: "->target", ".any(target)" or ".all(target)", and further arrows after it.
 func (p *parser) arrow(name string, pos Pos) Expr {
-	a := &Arrow{Tupleset: name, Pos: pos}
-	switch {
-	case p.accept("->"):
-		a.Target, a.TargetPos = p.name("a relation or permission")
-	case p.accept("."):
-		a.Any, a.All = p.is("any"), p.is("all")
-		if !a.Any && !a.All {
-			p.unexpected(`"any" or "all"`)
-		}
-		p.advance()
-		p.expect("(")
-		a.Target, a.TargetPos = p.name("a relation or permission")
-		p.expect(")")
-	default:
+	if !p.isArrow() {
 		return &Ref{Name: name, Pos: pos}
 	}
-	p.refuseArrow()
+	a := p.arrowStep()
+	a.Tupleset, a.Pos = name, pos
+	for p.isArrow() {
+		operator := p.tok
+		next := p.arrowStep()
+		switch {
+		case a.All || next.All:
+			p.fail(ErrorAt(operator.pos, operator.text, chainThroughAll))
+		case !p.flags[flagChains] && !p.isInvariant:
+			p.fail(ErrorAt(operator.pos, operator.text, `an arrow after an arrow needs "use %s" at the top of the schema`, flagChains))
+		case len(a.ChainPos)+1 == maxChain:
+			p.fail(ErrorAt(operator.pos, operator.text, "more than %d arrows in a row", maxChain))
+		}
+		a.Any = false
+		a.Target += "->" + next.Target
+		a.ChainPos = append(a.ChainPos, next.TargetPos)
+	}
 	return a
 }
 
-// refuseArrow fails if an arrow comes next. It is called after expressions that are not plain names.
+const chainThroughAll = "a chain of arrows cannot contain .all(); move the rest of the chain to a separate permission"
+
+func (p *parser) isArrow() bool { return p.is("->") || p.is(".") }
+
+// arrowStep parses an arrow without its left side.
+func (p *parser) arrowStep() *Arrow {
+	a := &Arrow{}
+	if p.accept("->") {
+		a.Target, a.TargetPos = p.name("a relation or permission")
+		return a
+	}
+	p.expect(".")
+	a.Any, a.All = p.is("any"), p.is("all")
+	if !a.Any && !a.All {
+		p.unexpected(`"any" or "all"`)
+	}
+	p.advance()
+	p.expect("(")
+	a.Target, a.TargetPos = p.name("a relation or permission")
+	switch {
+	case p.isArrow() && a.All:
+		p.fail(ErrorAt(p.tok.pos, p.tok.text, chainThroughAll))
+	case p.isArrow():
+		p.fail(ErrorAt(p.tok.pos, p.tok.text, `write a chain of arrows as "a->b->c", without .any()`))
+	}
+	p.expect(")")
+	return a
+}
+
+// refuseArrow fails if an arrow comes next. It is called after an expression in parentheses.
 func (p *parser) refuseArrow() {
-	if p.is("->") || p.is(".") {
+	if p.isArrow() {
 		p.fail(ErrorAt(p.tok.pos, p.tok.text, "the left side of an arrow must be a relation; move this part to a separate permission"))
 	}
 }

@@ -21,7 +21,7 @@ const (
 
 // useFlags lists the flags of the use directive. The value says whether pemba supports the flag.
 var useFlags = map[string]bool{
-	"expiration": true, "import": true, "openfga": true, "partial": true, "self": true, "typechecking": true,
+	flagChains: true, "expiration": true, "import": true, "openfga": true, "partial": true, "self": true, "typechecking": true,
 	"deprecation": false,
 }
 
@@ -89,6 +89,8 @@ type parser struct {
 	pendingComments []string
 	// depth is the current nesting depth of parentheses.
 	depth int
+	// isInvariant is set if the text is an invariant, which may have chains without a use directive.
+	isInvariant bool
 	// directives holds the tokens of all use and import directives, for CutDirectives.
 	directives []token
 }

@@ -85,7 +85,7 @@ func newDependencies(pacer *pace.Pacer, s *Schema) *Dependencies {
 	d := &Dependencies{schema: s, uses: map[vertex][]dependency{}, usedBy: map[vertex][]dependency{}}
 	permissions := map[vertex]Polarity{}
 	var relations []vertex
-	for _, def := range s.Definitions {
+	for _, def := range Lower(s).Definitions {
 		byName := make(map[string]*Relation, len(def.Relations))
 		for _, r := range def.Relations {
 			byName[r.Name] = r
@@ -95,7 +95,7 @@ func newDependencies(pacer *pace.Pacer, s *Schema) *Dependencies {
 			d.addExpr(pacer, n, byName, r.Expr(), Grants)
 			if r.Rewrite == nil {
 				relations = append(relations, n)
-			} else {
+			} else if !r.IsHelper() {
 				permissions[n] = Grants
 				d.checked = append(d.checked, n)
 			}
@@ -167,7 +167,7 @@ func (d *Dependencies) addExpr(pacer *pace.Pacer, n vertex, relations map[string
 		d.add(n, vertex{member: member{n.typ, e.Name}}, p)
 	case *Arrow:
 		// Equal arrows of a definition share one vertex, whose edges are added only once.
-		arrow := vertex{member: member{n.typ, e.String()}}
+		arrow := vertex{member: arrowMember(n.typ, e)}
 		d.add(n, arrow, p)
 		if len(d.uses[arrow]) > 0 {
 			return

@@ -308,7 +308,11 @@ func binding(e Expr) int {
 
 // String returns a in schema syntax.
 func (a *Arrow) String() string {
-	tupleset, target := quoteName(a.Tupleset), quoteName(a.Target)
+	tupleset := quoteName(a.Tupleset)
+	if rest := a.Rest(); rest != nil {
+		return tupleset + "->" + rest.String()
+	}
+	target := quoteName(a.Target)
 	switch {
 	case a.All:
 		return tupleset + ".all(" + target + ")"

@@ -30,10 +30,16 @@ func validate(pacer *pace.Pacer, s *Schema, budget *float64) ([]Warning, error) 
 	if err := refuseImports(s); err != nil {
 		return nil, Errors{err}
 	}
+	lowered := limitedLowering(s)
+	if lowered.err != nil {
+		return nil, Errors{lowered.err}
+	}
+	s = lowered.schema()
 	v := &validator{
 		pacer:      pacer,
 		budget:     budget,
 		schema:     s,
+		origins:    lowered.origins,
 		defs:       map[string]*definitionInfo{},
 		caveats:    map[string]*Caveat{},
 		flags:      map[string]bool{},
@@ -73,8 +79,10 @@ func validate(pacer *pace.Pacer, s *Schema, budget *float64) ([]Warning, error) 
 type validator struct {
 	pacer *pace.Pacer
 	// budget is the work that remains for compiling caveats. It is nil if there is no limit.
-	budget  *float64
+	budget *float64
+	// schema is the lowered schema, and origins maps each of its helpers to a permission that needs it.
 	schema  *Schema
+	origins map[*Relation]member
 	defs    map[string]*definitionInfo
 	caveats map[string]*Caveat
 	flags   map[string]bool
@@ -103,6 +111,11 @@ type definitionInfo struct {
 	rels map[string]*relationInfo
 }
 
+// names returns the names of the relations and permissions without the helpers, as candidates for report.
+func (d *definitionInfo) names() []string {
+	return slices.DeleteFunc(keysOf(d.rels)(), func(name string) bool { return d.rels[name].IsHelper() })
+}
+
 // A relationInfo holds what the validator has learned about a relation or permission.
 type relationInfo struct {
 	*Relation
@@ -122,9 +135,6 @@ type relationInfo struct {
 type arrowInfo struct {
 	node
 	targets []*relationInfo
-	// relation is a target in another definition that is a relation instead of a permission, if there
-	// is such a target. Of several, it is the one whose type comes first in the alphabet.
-	relation *relationInfo
 }
 
 type arrowKey struct {
@@ -203,7 +213,7 @@ func (v *validator) declareRelations(d *Definition) *definitionInfo {
 	info := &definitionInfo{def: d, rels: map[string]*relationInfo{}}
 	v.checkDuplicates(d)
 	for _, r := range d.Relations {
-		v.checkName(r.Name, r.Pos, "relation")
+		v.checkRelationName(r)
 		if info.rels[r.Name] != nil {
 			continue
 		}
@@ -214,6 +224,19 @@ func (v *validator) declareRelations(d *Definition) *definitionInfo {
 		v.byRelation[r.Name] = append(v.byRelation[r.Name], info)
 	}
 	return info
+}
+
+// checkRelationName validates the name of a relation or permission. That of a permission may begin with "_".
+func (v *validator) checkRelationName(r *Relation) {
+	isPrivate := !v.isTranslated(r.Pos) && len(r.Name) <= tuple.MaxNameLen && v.schema.isPrivateName(r.Name) && isLanguageName(r.Name[1:])
+	switch {
+	case v.origins[r] != member{}:
+		// The names in a helper's name are checked where they are declared.
+	case !isPrivate:
+		v.checkName(r.Name, r.Pos, "relation")
+	case !r.IsPermission():
+		v.report(ErrorAt(r.Pos, r.Name, "only a permission can be private; begin the name of a relation with a letter"), nil)
+	}
 }
 
 // checkName validates the name of a declaration. SpiceDB requires each part of a name to match
@@ -336,7 +359,7 @@ func (v *validator) checkRestrictions(rel *relationInfo) {
 		case t.Wildcard:
 			v.report(ErrorAt(t.RelationPos, t.Relation, "a wildcard cannot have a relation"), nil)
 		case info.rels[t.Relation] == nil:
-			v.report(noRelation(t.RelationPos, t.Relation, info), keysOf(info.rels))
+			v.report(noRelation(t.RelationPos, t.Relation, info), info.names)
 		}
 	}
 }
@@ -373,7 +396,7 @@ func (v *validator) checkExpr(rel *relationInfo, e Expr) {
 			if e.Name == "self" {
 				err.Hint = `for the object itself write "use self" at the top of the schema`
 			}
-			v.report(err, keysOf(rel.owner.rels))
+			v.report(err, rel.owner.names)
 		}
 	case *Arrow:
 		v.checkArrow(rel, e)
@@ -395,7 +418,11 @@ func (v *validator) checkExpr(rel *relationInfo, e Expr) {
 func (v *validator) checkArrow(rel *relationInfo, a *Arrow) {
 	tupleset := rel.owner.rels[a.Tupleset]
 	if tupleset == nil {
-		v.report(ErrorAt(a.Pos, a.Tupleset, "%s has no such relation", rel.owner.def.Name), keysOf(rel.owner.rels))
+		v.report(ErrorAt(a.Pos, a.Tupleset, "%s has no such relation", rel.owner.def.Name), rel.owner.names)
+		return
+	}
+	if a.Rest() != nil && a.All {
+		v.report(ErrorAt(a.Pos, a.Tupleset, chainThroughAll), nil)
 		return
 	}
 	if tupleset.IsPermission() {
@@ -426,9 +453,6 @@ func (v *validator) arrowTargets(tupleset *relationInfo, target string) *arrowIn
 		if r := info.rels[target]; r != nil && tupleset.types[info.def.Name] == info {
 			found.targets = append(found.targets, r)
 			found.edges = append(found.edges, edge{to: &r.node})
-			if info != tupleset.owner && !r.IsPermission() && (found.relation == nil || info.def.Name < found.relation.owner.def.Name) {
-				found.relation = r
-			}
 		}
 	}
 	if having := v.byRelation[target]; len(having) < len(tupleset.types) {

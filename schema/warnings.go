@@ -10,12 +10,11 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/pace"
 )
 
-// These are the names of the warnings. The first six are the same as in SpiceDB and zed (pkg/development
+// These are the names of the warnings. The first five are the same as in SpiceDB and zed (pkg/development
 // in authzed/spicedb), so that comments that silence them there also work here.
 const (
 	warnNameRepeatsType   = "relation-name-references-parent"
 	warnReferencesItself  = "permission-references-itself"
-	warnArrowToRelation   = "arrow-references-relation"
 	warnArrowUnreachable  = "arrow-references-unreachable-relation"
 	warnArrowOverUserset  = "arrow-walks-subject-relation"
 	warnMixedOperators    = "mixed-operators-without-parentheses"
@@ -71,8 +70,17 @@ func (w Warning) Text() string {
 	return fmt.Sprintf("%s: %s (%s)", name, w.Message, w.Name)
 }
 
+// written returns rel, or a permission whose chain needs it if rel is a helper.
+func (v *validator) written(rel *relationInfo) *relationInfo {
+	if origin, isHelper := v.origins[rel.Relation]; isHelper {
+		return v.defs[origin.typ].rels[origin.name]
+	}
+	return rel
+}
+
 // warn adds a warning unless a comment at rel silences it.
 func (v *validator) warn(rel *relationInfo, name string, pos Pos, format string, args ...any) {
+	rel = v.written(rel)
 	if len(v.warnings) < maxWarningsFound && !isIgnored(rel.Doc, name) {
 		v.warnings = append(v.warnings, Warning{Name: name, Type: rel.owner.def.Name, Permission: rel.Name, Pos: pos, Message: fmt.Sprintf(format, args...)})
 	}
@@ -104,7 +112,7 @@ func (v *validator) allWarnings() []Warning {
 				v.arrowWarnings(rel, a)
 			}
 		}
-		if !v.isTranslated(rel.Pos) {
+		if !v.isTranslated(rel.Pos) && !rel.IsHelper() {
 			v.nameWarning(rel)
 			v.selfReference(rel)
 			v.mixedOperators(rel)
@@ -128,7 +136,7 @@ func (v *validator) nameWarning(rel *relationInfo) {
 	switch {
 	case !found:
 		// The name does not end with the type.
-	case short == "":
+	case short == "" || short == "_":
 		v.warn(rel, warnNameRepeatsType, rel.Pos, "the name is the same as the type; use a name for its role in the %s", typ)
 	case strings.HasSuffix(short, "_"):
 		v.warn(rel, warnNameRepeatsType, rel.Pos, "the name repeats the type; %q is enough", strings.TrimRight(short, "_"))
@@ -243,10 +251,6 @@ func (v *validator) arrowWarnings(rel *relationInfo, a *Arrow) {
 	if v.isTranslated(rel.Pos) {
 		return
 	}
-	if r := found.relation; r != nil {
-		v.warn(rel, warnArrowToRelation, a.TargetPos, "%s leads to a relation, %s#%s; add a permission there that names it, and let the arrow lead to that",
-			a, r.owner.def.Name, r.Name)
-	}
 	v.arrowSkips(rel, a, tupleset, found)
 	if t := tupleset.userset; t != nil {
 		v.warn(rel, warnArrowOverUserset, a.Pos, "%s accepts %s#%s, but an arrow ignores the relation of the subject: %s is evaluated on the %s itself",
@@ -256,17 +260,21 @@ func (v *validator) arrowWarnings(rel *relationInfo, a *Arrow) {
 
 // unreachableArrow warns about an arrow whose target exists in none of the types on its left side.
 func (v *validator) unreachableArrow(rel *relationInfo, a *Arrow, tupleset *relationInfo) {
-	if isIgnored(rel.Doc, warnArrowUnreachable) {
+	if isIgnored(v.written(rel).Doc, warnArrowUnreachable) {
 		return
 	}
 	names := targetNames(tupleset)
 	slices.Sort(names)
-	hint := DidYouMean(a.Target, names)
+	hint := DidYouMean(a.next(), names)
 	if hint != "" {
 		hint = "; " + hint
 	}
-	v.warn(rel, warnArrowUnreachable, a.TargetPos, "%q is not a relation or permission of any type of %s, so the arrow has no effect%s", a.Target,
-		a.Tupleset, hint)
+	left := a.Tupleset
+	if rel.IsHelper() {
+		// The chain may pass through several types that have this relation.
+		left, hint = rel.owner.def.Name+"#"+left, " there"+hint
+	}
+	v.warn(rel, warnArrowUnreachable, a.TargetPos, "%q is not a relation or permission of any type of %s, so the arrow has no effect%s", a.next(), left, hint)
 }
 
 // DeadBans returns an error for each arrow of the valid schema s that is subtracted, directly or through other
@@ -280,7 +288,15 @@ func DeadBans(s *Schema) (errs Errors) {
 	}
 	uses := NewDependencies(s).uses
 	polarity := propagate(pace.Unpaced(), uses, members)
-	isTarget := func(e dependency) bool { return members[e.to] != 0 }
+	// An arrow has a target if it leads to a member, perhaps through helpers and their arrows.
+	hasTarget := map[vertex]bool{}
+	var reachesMember func(e dependency) bool
+	reachesMember = func(e dependency) bool {
+		if _, isKnown := hasTarget[e.to]; !isKnown {
+			hasTarget[e.to] = members[e.to] != 0 || slices.ContainsFunc(uses[e.to], reachesMember)
+		}
+		return hasTarget[e.to]
+	}
 	for _, d := range s.Definitions {
 		for _, r := range d.Relations {
 			for _, e := range operands(r.Rewrite) {
@@ -288,8 +304,8 @@ func DeadBans(s *Schema) (errs Errors) {
 				if !isArrow || len(errs) == maxErrors || isIgnored(r.Doc, warnArrowUnreachable) {
 					continue
 				}
-				arrow := vertex{member: member{d.Name, a.String()}}
-				if polarity[arrow]&Denies != 0 && !slices.ContainsFunc(uses[arrow], isTarget) {
+				arrow := vertex{member: arrowMember(d.Name, a)}
+				if polarity[arrow]&Denies != 0 && !reachesMember(dependency{to: arrow}) {
 					err := ErrorAt(a.TargetPos, a.Target, "no type of %s has such a relation or permission, so the ban %s never works", a.Tupleset, a)
 					err.Hint = fmt.Sprintf(`correct the name, or add the comment "// %s %s"`, ignoreDirective, warnArrowUnreachable)
 					errs = append(errs, err)
@@ -314,7 +330,7 @@ func (v *validator) arrowSkips(rel *relationInfo, a *Arrow, tupleset *relationIn
 	}
 	if len(skipped) > 0 {
 		slices.Sort(skipped)
-		v.warn(rel, warnArrowSkipsTypes, a.TargetPos, "%s of type %s has no %q, so the arrow has no effect there", a.Tupleset, nameList(skipped), a.Target)
+		v.warn(rel, warnArrowSkipsTypes, a.TargetPos, "%s of type %s has no %q, so the arrow has no effect there", a.Tupleset, nameList(skipped), a.next())
 	}
 }
 
@@ -322,8 +338,10 @@ func (v *validator) arrowSkips(rel *relationInfo, a *Arrow, tupleset *relationIn
 func targetNames(tupleset *relationInfo) []string {
 	names := map[string]bool{}
 	for _, info := range tupleset.types {
-		for name := range info.rels {
-			names[name] = true
+		for name, r := range info.rels {
+			if !r.IsHelper() {
+				names[name] = true
+			}
 		}
 	}
 	return slices.Collect(maps.Keys(names))

@@ -32,6 +32,7 @@ const (
 type reach struct {
 	ctx       context.Context
 	evaluator *evaluator
+	lowered   *schema.Schema
 	sets      map[row]subjectSet
 
 	// open is the stack of the rows that have been visited and whose sets are not final yet.
@@ -57,17 +58,17 @@ const finalIndex = -1
 
 // reach returns the subjects of a row. It fails if the schema has no such relation or permission.
 func (ev *evaluator) reach(ctx context.Context, target row) (subjectSet, error) {
-	if ev.relation(target) == nil {
+	if relationOf(ev.graph.Schema(), target) == nil {
 		return nil, fmt.Errorf("type %q has no relation or permission %q", target.object.Type, target.name)
 	}
-	r := &reach{ctx: ctx, evaluator: ev, sets: map[row]subjectSet{}, index: map[row]int{}}
+	r := &reach{ctx: ctx, evaluator: ev, lowered: schema.Lower(ev.graph.Schema()), sets: map[row]subjectSet{}, index: map[row]int{}}
 	subjects := r.visit(target)
 	return subjects, r.err
 }
 
-// relation returns the definition of a row's relation or permission, or nil if the schema has none.
-func (ev *evaluator) relation(target row) *schema.Relation {
-	if d := ev.graph.Schema().Definition(target.object.Type); d != nil {
+// relationOf returns the definition of a row's relation or permission, or nil if the schema has none.
+func relationOf(s *schema.Schema, target row) *schema.Relation {
+	if d := s.Definition(target.object.Type); d != nil {
 		return d.Relation(target.name)
 	}
 	return nil
@@ -81,7 +82,7 @@ func (r *reach) visit(current row) subjectSet {
 		}
 		return r.sets[current]
 	}
-	rel := r.evaluator.relation(current)
+	rel := relationOf(r.lowered, current)
 	if rel == nil || !r.spend(nil) {
 		return nil
 	}

@@ -3,7 +3,6 @@ package constraint
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/schema"
@@ -56,13 +55,8 @@ func (c *confirmer) confirm(ctx context.Context, found *prove.Counterexample) (b
 // compile sets the graph and the view. The schema has the invariant as a permission, and its caveats return the
 // value that the tuple stores. A contextGuesser later finds contexts that give the real caveats these values.
 func (c *confirmer) compile() (err error) {
-	extended := &schema.Schema{Uses: c.schema.Uses, Definitions: slices.Clone(c.schema.Definitions)}
-	for i, d := range extended.Definitions {
-		if d.Name == c.invariant.Type {
-			permission := &schema.Relation{Name: invariantPermission, Rewrite: c.invariant.Expr}
-			extended.Definitions[i] = &schema.Definition{Name: d.Name, Relations: append(slices.Clone(d.Relations), permission)}
-		}
-	}
+	types := &schema.Schema{Uses: c.schema.Uses, Definitions: c.schema.Definitions}
+	extended := types.With(c.invariant.Type, &schema.Relation{Name: invariantPermission, Rewrite: c.invariant.Expr})
 	params := []schema.Param{{Name: "value", Type: schema.ParamType{Name: "bool"}}}
 	for _, caveat := range c.schema.Caveats {
 		extended.Caveats = append(extended.Caveats, &schema.Caveat{Name: caveat.Name, Params: params, Body: "value", OpenFGA: caveat.OpenFGA})

@@ -42,7 +42,7 @@ type Question struct {
 	// Examples is the maximum length of each Accesses.Sample. It must be at least 1.
 	Examples int
 
-	// Relation optionally names a relation to report, even though only permissions normally are.
+	// Relation optionally names a relation or a private permission to report. Normally only public permissions are.
 	Relation Member
 	// Subject optionally names a subject to compare individually, even if it is a userset or is covered
 	// by a wildcard.

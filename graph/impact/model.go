@@ -84,7 +84,7 @@ func newModel(ctx context.Context, v store.View, q *Question) (*model, error) {
 			// Both sides have the same schema, whose edges have been added already.
 			break
 		}
-		for _, d := range g.Schema().Definitions {
+		for _, d := range m.sides[i].graph.Schema().Definitions {
 			for _, r := range d.Relations {
 				if err := pause(ctx, q.Scheduler); err != nil {
 					return nil, err
@@ -99,6 +99,8 @@ func newModel(ctx context.Context, v store.View, q *Question) (*model, error) {
 }
 
 func newSide(g *graph.Graph) *side {
+	// A change spreads through the helpers of chains as through other permissions.
+	g = g.Lowered()
 	s := &side{graph: g, types: map[string]bool{}, relations: map[Member]*schema.Relation{}}
 	for _, d := range g.Schema().Definitions {
 		s.types[d.Name] = true
@@ -230,10 +232,10 @@ func (m *model) targets(q *Question) []Permission {
 	var out []Permission
 	for _, s := range []*side{m.sides[1], m.sides[0]} {
 		for _, d := range s.graph.Schema().Definitions {
-			hasPermissions := slices.ContainsFunc(d.Relations, (*schema.Relation).IsPermission)
+			hasPermissions := slices.ContainsFunc(d.Relations, func(r *schema.Relation) bool { return r.IsPermission() && !r.IsHelper() })
 			for _, r := range d.Relations {
 				member := Member{d.Name, r.Name}
-				if !isReached[member] {
+				if !isReached[member] || r.IsHelper() || s.graph.Schema().IsPrivate(r) && member != q.Relation {
 					continue
 				}
 				isComparable := r.Rewrite != nil || !hasPermissions || !m.isUsed(member) || member == q.Relation

@@ -174,12 +174,16 @@ func (q *questionView) direct(t Table, a Atom) Bounds {
 
 // arrow evaluates e.Target on each object that the relation e.Tupleset of a's object points to. It
 // returns the union of the results, or their intersection for .all(). An object whose type lacks
-// the target counts as denied.
+// the target counts as denied. A chain continues from each object with its next relation.
 func (q *questionView) arrow(t Table, a Atom, e *schema.Arrow) Bounds {
 	some, all := exactly(Denied), exactly(Denied)
 	for i, f := range q.facts[Atom{a.Object, e.Tupleset}] {
 		target := Atom{f.subject.Object(), e.Target}
-		some = union(some, intersect(exactly(f.value), t[target]))
+		value := t[target]
+		if rest := e.Rest(); rest != nil {
+			value = q.arrow(t, target, rest)
+		}
+		some = union(some, intersect(exactly(f.value), value))
 		// .all() of no objects is denied, so the intersection starts only with the first tuple.
 		if i == 0 {
 			all = exactly(Allowed)

@@ -47,6 +47,9 @@ func (q *questionView) leadsToSubject(typ string, r *schema.Relation, e schema.E
 		return q.admitted[kind{typ, e.Name}]
 	case *schema.Arrow:
 		return slices.ContainsFunc(q.relations[typ][e.Tupleset].Types, func(t schema.TypeRestriction) bool {
+			if rest := e.Rest(); rest != nil {
+				return q.relations[t.Type][rest.Tupleset] != nil && q.leadsToSubject(t.Type, r, rest)
+			}
 			return q.relations[t.Type][e.Target] != nil && q.admitted[kind{t.Type, e.Target}]
 		})
 	case *schema.Self:

@@ -70,7 +70,7 @@ func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Questio
 }
 
 // keptCandidates returns accesses that a stored tuple may give its subject, without their grants. They are for the
-// permissions of an object, or for its relations if it has no permissions.
+// public permissions of an object, or for its relations if it has no permissions.
 func (s *search) keptCandidates(key tuple.Key) (candidates []Kept) {
 	if _, exists := s.view.Stored(key); !exists {
 		return nil
@@ -82,7 +82,7 @@ func (s *search) keptCandidates(key tuple.Key) (candidates []Kept) {
 		}
 		hasPermissions := slices.ContainsFunc(definition.Relations, isComputed)
 		for _, relation := range definition.Relations {
-			if isComputed(relation) || !hasPermissions {
+			if isComputed(relation) && !s.graph.Schema().IsPrivate(relation) || !hasPermissions {
 				candidates = append(candidates, Kept{Object: object, Permission: relation.Name, Subject: key.Subject, isRelation: !relation.IsPermission()})
 			}
 		}

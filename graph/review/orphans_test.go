@@ -146,8 +146,9 @@ func isSubtracted(s *schema.Schema, name string) bool {
 		case *schema.Ref:
 			isReached[e.Name] = isReached[e.Name] || isBelow
 		case *schema.Arrow:
-			isReached[e.Tupleset] = isReached[e.Tupleset] || isBelow
-			isReached[e.Target] = isReached[e.Target] || isBelow
+			for _, name := range e.Names() {
+				isReached[name] = isReached[name] || isBelow
+			}
 		case *schema.Exclusion:
 			visit(e.Minus, true)
 		}

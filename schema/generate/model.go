@@ -72,7 +72,7 @@ func newModel(s *schema.Schema, c Config) *model {
 	}
 	holders := findHolders(s)
 	for _, r := range holders.relations {
-		m.HasRelations = true
+		m.HasRelations = m.HasRelations || !s.IsPrivate(r)
 		for _, t := range r.Types {
 			subjectsOfType[t.Type][kindOf(t)] = true
 			m.HasCaveatedTuples = m.HasCaveatedTuples || t.Caveat != ""
@@ -82,6 +82,9 @@ func newModel(s *schema.Schema, c Config) *model {
 	for _, d := range s.Definitions {
 		t := objectType{Name: d.Name, Subjects: subjectsOfType[d.Name].sorted()}
 		for _, r := range d.Relations {
+			if s.IsPrivate(r) {
+				continue
+			}
 			kinds := holders.kinds[relationKey{d.Name, r.Name}]
 			if len(kinds) == 0 {
 				// Applications already check a permission that grants nobody yet, such as a placeholder "nil".

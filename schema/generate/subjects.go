@@ -61,7 +61,7 @@ type holders struct {
 // findHolders begins with empty sets, and evaluates all expressions until no set grows.
 func findHolders(s *schema.Schema) *holders {
 	h := &holders{relations: map[relationKey]*schema.Relation{}, kinds: map[relationKey]kindSet{}}
-	for _, d := range s.Definitions {
+	for _, d := range schema.Lower(s).Definitions {
 		for _, r := range d.Relations {
 			h.relations[relationKey{d.Name, r.Name}] = r
 		}

@@ -63,13 +63,12 @@ func newProblem(b *budget, s *schema.Schema, invariant *schema.Invariant) *probl
 		p.members[schema.RelationName{Type: typ, Name: r.Name}] = &member{Relation: r, typ: typ, id: len(p.members) + 1}
 	}
 	selfPermission := &schema.Relation{Name: self, Rewrite: &schema.Self{}}
-	for _, d := range s.Definitions {
+	for _, d := range schema.Lower(s.With(invariant.Type, &schema.Relation{Name: goal, Rewrite: invariant.Expr})).Definitions {
 		declare(d.Name, selfPermission)
 		for _, r := range d.Relations {
 			declare(d.Name, r)
 		}
 	}
-	declare(invariant.Type, &schema.Relation{Name: goal, Rewrite: invariant.Expr})
 	p.limitTo(b, invariant.For)
 	for _, name := range invariant.Single {
 		m := p.members[name]

@@ -131,6 +131,9 @@ func operand(r *rand.Rand, d *schema.Definition) schema.Expr {
 		return &schema.Self{}
 	case n < 8 && relation.Rewrite == nil:
 		targets := []string{"view", "edit", "admin", "member", "viewer", "part"}
+		if r.IntN(4) == 0 {
+			return schema.NewArrow(relation.Name, "parent", targets[r.IntN(len(targets))])
+		}
 		return &schema.Arrow{Tupleset: relation.Name, Target: targets[r.IntN(len(targets))], All: r.IntN(3) == 0}
 	}
 	return &schema.Ref{Name: relation.Name}

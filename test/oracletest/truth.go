@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
@@ -169,14 +170,17 @@ func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut
 const remedyExamples = 20
 
 // IsCompared reports whether an impact includes m if m changes. It does if m is computed or is a
-// permission, or if nothing else refers to m.
+// permission, or if nothing else refers to m. A private permission is never included.
 func (w *Truth) IsCompared(m impact.Member) bool {
+	if strings.HasPrefix(m.Name, "_") && !w.Worlds[0].Schema.IsOpenFGA() && !w.isStored(m) {
+		return false
+	}
 	if !isUsed(w.Worlds[0].Schema, m) && !isUsed(w.Worlds[1].Schema, m) {
 		return true
 	}
 	for _, side := range w.Worlds {
 		if d := side.Schema.Definition(m.Type); d != nil && d.Relation(m.Name) != nil {
-			if d.Relation(m.Name).Rewrite != nil || slices.Contains(d.Permissions(), m.Name) {
+			if d.Relation(m.Name).Rewrite != nil || slices.Contains(side.Schema.Permissions(d), m.Name) {
 				return true
 			}
 		}
@@ -184,9 +188,19 @@ func (w *Truth) IsCompared(m impact.Member) bool {
 	return false
 }
 
+// isStored reports whether m is a relation in one of the schemas.
+func (w *Truth) isStored(m impact.Member) bool {
+	for _, side := range w.Worlds {
+		if d := side.Schema.Definition(m.Type); d != nil && d.Relation(m.Name) != nil && !d.Relation(m.Name).IsPermission() {
+			return true
+		}
+	}
+	return false
+}
+
 // isUsed reports whether another relation or permission names m.
 func isUsed(s *schema.Schema, m impact.Member) bool {
-	for _, d := range s.Definitions {
+	for _, d := range schema.Lower(s).Definitions {
 		for _, r := range d.Relations {
 			var names []impact.Member
 			for _, t := range r.Types {

@@ -27,7 +27,7 @@ var Everything = Kinds{Negation: true, NegativeCycles: true, Traits: true}
 var (
 	typeNames       = []string{"user", "group", "folder", "doc", "site"}
 	relationNames   = []string{"member", "parent", "viewer", "owner", "banned"}
-	permissionNames = []string{"view", "edit", "admin", "share"}
+	permissionNames = []string{"view", "edit", "admin", "_share"}
 )
 
 // caveats are the caveats that random schemas choose from. The last two can fail during evaluation,
@@ -82,7 +82,7 @@ func Schema(r *rand.Rand, kinds Kinds) *schema.Schema {
 // build builds the schema in three passes. It declares all names, then gives the relations their
 // subject types, and finally generates the expressions, which may refer to any name.
 func (g *generator) build() *schema.Schema {
-	g.schema = &schema.Schema{Uses: []schema.Use{{Flag: "expiration"}, {Flag: "self"}}}
+	g.schema = &schema.Schema{Uses: []schema.Use{{Flag: "expiration"}, {Flag: "self"}, {Flag: "chained_arrows"}}}
 	header := ""
 	if g.chance(30) {
 		g.schema.Uses = append(g.schema.Uses, schema.Use{Flag: "openfga"})
@@ -246,9 +246,52 @@ func (g *generator) leaf(d *schema.Definition) schema.Expr {
 
 // arrow returns a random arrow that is valid in d, or nil if there is none.
 func (g *generator) arrow(d *schema.Definition) schema.Expr {
+	a := g.step([]string{d.Name})
+	if a == nil {
+		return nil
+	}
+	if g.chance(30) {
+		return g.chain([]string{d.Name}, a)
+	}
+	a.All = g.kinds.Negation && g.chance(25)
+	a.Any = !a.All && g.chance(20)
+	return a
+}
+
+// chain returns a, which starts from the types, with one or more further relations in place of its target. It returns
+// a itself if no relation can follow.
+func (g *generator) chain(types []string, a *schema.Arrow) *schema.Arrow {
+	var next []string
+	for _, typ := range types {
+		if tupleset := g.members[typ][a.Tupleset]; tupleset != nil {
+			for _, t := range tupleset.Types {
+				next = append(next, t.Type)
+			}
+		}
+	}
+	rest := g.step(next)
+	if rest == nil {
+		return a
+	}
+	if g.chance(20) {
+		rest = g.chain(next, rest)
+	}
+	return schema.NewArrow(append([]string{a.Tupleset}, rest.Names()...)...)
+}
+
+// step returns a random arrow that one of the types has, and that is valid in all that have its relation. It returns
+// nil if there is none.
+func (g *generator) step(types []string) *schema.Arrow {
+	isRefused := func(tupleset *schema.Relation) bool {
+		return tupleset != nil && (tupleset.Rewrite != nil || slices.ContainsFunc(tupleset.Types, func(t schema.TypeRestriction) bool { return t.Wildcard }))
+	}
+	var relations []*schema.Relation
+	for _, typ := range types {
+		relations = append(relations, g.schema.Definition(typ).Relations...)
+	}
 	var all []*schema.Arrow
-	for _, tupleset := range d.Relations {
-		if tupleset.Rewrite != nil || slices.ContainsFunc(tupleset.Types, func(t schema.TypeRestriction) bool { return t.Wildcard }) {
+	for _, tupleset := range relations {
+		if slices.ContainsFunc(types, func(typ string) bool { return isRefused(g.members[typ][tupleset.Name]) }) {
 			continue
 		}
 		for _, t := range tupleset.Types {
@@ -261,8 +304,5 @@ func (g *generator) arrow(d *schema.Definition) schema.Expr {
 		return nil
 	}
 	slices.SortFunc(all, func(a, b *schema.Arrow) int { return strings.Compare(a.String(), b.String()) })
-	a := pick(g.Rand, all)
-	a.All = g.kinds.Negation && g.chance(25)
-	a.Any = !a.All && g.chance(20)
-	return a
+	return pick(g.Rand, all)
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/schema"
 )
 
 func newSchemaConvertCommand(stdio *cli.IO) *cobra.Command {
@@ -13,6 +14,9 @@ func newSchemaConvertCommand(stdio *cli.IO) *cobra.Command {
 		Long: `Print the schema in a file, after checking that it is valid. An OpenFGA model, alone or in a
 store file, is converted to the schema that a store has for it. A model that OpenFGA's rules
 refuse is an error. A schema is combined with the files that it imports.
+
+The result has nothing of pemba's chained arrows and private permissions, which SpiceDB cannot
+read. Each chain gets named helper permissions, and each private permission a public name.
 
 ` + cli.FileKindHelp,
 		Example: `  pemba schema convert model.fga
@@ -26,7 +30,11 @@ refuse is an error. A schema is combined with the files that it imports.
 			if _, _, errs := file.Schema.Check(); len(errs) > 0 {
 				return errs
 			}
-			return cli.PrintText(stdio.Data(), file.Schema.Text)
+			text, err := schema.Plain(file.Schema.Text)
+			if err != nil {
+				return err
+			}
+			return cli.PrintText(stdio.Data(), text)
 		},
 	}
 	stdio.AddFileFlags(cmd)
