@@ -13,10 +13,11 @@ import (
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // constraintsRecord is the key of the record that holds a tenant's Constraints in JSON. store.SingleRecord repeats
-// the single relations for Apply. A command that changes either also writes the schema record, so a command that
+// its relations for Apply. A command that changes either also writes the schema record, so a command that
 // requires an unchanged schema also requires unchanged constraints.
 const constraintsRecord = "constraints"
 
@@ -24,7 +25,7 @@ const constraintsRecord = "constraints"
 const proofBytes = 32 << 20
 
 type (
-	// Constraints are the single relations and the invariants that are stored with a schema.
+	// Constraints are the single and acyclic relations and the invariants that are stored with a schema.
 	Constraints = constraint.Set
 	// A ConstraintResult says whether a constraint holds for a schema.
 	ConstraintResult = constraint.Result
@@ -86,7 +87,7 @@ func (c constraintChange) records() []store.RecordUpdate {
 	if !all.Delete {
 		all.Value, _ = json.Marshal(c.next) // cannot fail for lists of strings
 	}
-	return []store.RecordUpdate{all, singleRecord(store.NewSingleRelations(c.next.Single))}
+	return []store.RecordUpdate{all, singleRecord(c.next.Relations())}
 }
 
 func singleRecord(single store.SingleRelations) store.RecordUpdate {
@@ -96,6 +97,11 @@ func singleRecord(single store.SingleRelations) store.RecordUpdate {
 // newlySingle returns the relations that become single.
 func (c constraintChange) newlySingle() store.SingleRelations {
 	return store.NewSingleRelations(slices.DeleteFunc(slices.Clone(c.next.Single), func(r string) bool { return slices.Contains(c.old.Single, r) }))
+}
+
+// addsAcyclic reports whether a relation becomes acyclic.
+func (c constraintChange) addsAcyclic() bool {
+	return slices.ContainsFunc(c.next.Acyclic, func(r string) bool { return !slices.Contains(c.old.Acyclic, r) })
 }
 
 // prove sets s.results. pause, reserve and maxMemory are those of the compilation of s.
@@ -170,16 +176,49 @@ func checkSingle(ctx context.Context, t *task, v store.View, single store.Single
 	return e
 }
 
-// requireSingle returns an error if stored tuples keep a relation from becoming single. Otherwise it returns the
+// checkAcyclic is like checkSingle, for the acyclic relations among single.
+func checkAcyclic(ctx context.Context, t *task, v store.View, single store.SingleRelations, since uint64) error {
+	found, code, err := v.NotAcyclic(single, since, t.pauser(ctx))
+	if err != nil || code == store.OK {
+		return err
+	}
+	relation := found.Object.Type + "#" + found.Relation
+	e := &Error{
+		Reason: apierr.ConstraintBroken, Field: "constraints.acyclic",
+		Message:  relation + " cannot become acyclic, because an object leads back to itself",
+		Fix:      "delete or replace one of its tuples first",
+		Metadata: map[string]string{"constraint": "acyclic " + relation},
+	}
+	if code == store.CodeTooDeep {
+		e.Message = fmt.Sprintf("%s cannot become acyclic, because more than %s tuples lead upwards from an object", relation, graph.Thousands(store.MaxFollowed))
+	}
+	if RightsOf(ctx).May(ScopeRead) {
+		e.Message += ", beginning with " + shorten(found.String())
+	}
+	return e
+}
+
+// checkTuples returns an error if tuples of v keep a relation from becoming single or acyclic. since is as for checkSingle.
+func (c constraintChange) checkTuples(ctx context.Context, t *task, v store.View, since uint64) (err error) {
+	if single := c.newlySingle(); len(single) > 0 {
+		err = checkSingle(ctx, t, v, single, since)
+	}
+	if err == nil && c.addsAcyclic() {
+		// A cycle may also pass through the relations that are acyclic already.
+		err = checkAcyclic(ctx, t, v, c.next.Relations(), since)
+	}
+	return err
+}
+
+// requireSingle returns an error if stored tuples keep a relation from becoming single or acyclic. Otherwise it returns the
 // preconditions that catch such tuples if they are written before the command. v is the view that the change is based on.
 func (tn *Tenant) requireSingle(ctx context.Context, v store.View, change constraintChange) ([]store.Precondition, error) {
-	single := change.newlySingle()
-	if len(single) == 0 {
+	if len(change.newlySingle()) == 0 && !change.addsAcyclic() {
 		return nil, nil
 	}
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
-	if err := checkSingle(ctx, t, v, single, 0); err != nil {
+	if err := change.checkTuples(ctx, t, v, 0); err != nil {
 		return nil, err
 	}
 	// The search may have taken seconds. Reading the tuples of that time here leaves few for Apply.
@@ -187,19 +226,30 @@ func (tn *Tenant) requireSingle(ctx context.Context, v store.View, change constr
 	if err != nil {
 		return nil, err
 	}
-	if err := checkSingle(ctx, t, newer, single, v.Revision()); err != nil {
+	if err := change.checkTuples(ctx, t, newer, v.Revision()); err != nil {
 		return nil, err
 	}
 	return []store.Precondition{{Kind: store.PreSingle, Since: newer.Revision()}}, nil
 }
 
-// notSingleError converts the outcome store.CodeNotSingle of c.
-func notSingleError(o store.Outcome, c *store.Command) *Error {
-	t := c.Updates[o.Index].Tuple
-	e := tupleError(graph.NotSingleError(t))
-	e.Field, e.Value = fmt.Sprintf("updates[%d].tuple", o.Index), o.Detail
-	if store.FitsSingle(t) {
+// refusedUpdate returns the error for the update with this index and tuple, which a single or acyclic relation refuses.
+func refusedUpdate(code store.Code, index int, t tuple.Tuple) *Error {
+	e := tupleError(graph.ConstraintError(code, t))
+	e.Field, e.Value = fmt.Sprintf("updates[%d].tuple", index), t.Key().String()
+	if code == store.CodeNotSingle && store.FitsSingle(t) {
 		e.Fix = "use OPERATION_REPLACE (--replace on the command line), or delete the old tuple in the same write"
 	}
 	return e
+}
+
+// requireConstraints returns the error that a write of the updates would get at v from a single or acyclic relation.
+func requireConstraints(ctx context.Context, t *task, v store.View, updates []Update) error {
+	index, code, err := v.CheckConstraints(updates, t.pauser(ctx))
+	switch {
+	case err != nil:
+		return questionErrorFor(ctx, err)
+	case code != store.OK:
+		return refusedUpdate(code, index, updates[index].Tuple)
+	}
+	return nil
 }

@@ -219,6 +219,8 @@ func tupleError(err error) *Error {
 		reason := apierr.NotInSchema
 		if refused.Kind == schema.NotSingle {
 			reason = apierr.SingleRelation
+		} else if refused.Kind == schema.NotAcyclic {
+			reason = apierr.AcyclicRelation
 		}
 		return &Error{Reason: reason, Field: refused.Field, Value: refused.Value,
 			Message: refused.Problem(), Fix: fix, Err: err}

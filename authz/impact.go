@@ -101,6 +101,9 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	}
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
+	if err := requireConstraints(ctx, t, v, r.Updates); err != nil {
+		return nil, err
+	}
 	kept, err := reason.FindKept(ctx, g, v, graph.Question{Overrides: q.Tuples, Now: now, Limits: tn.service.opts.Limits, Scheduler: t})
 	if err != nil {
 		return nil, questionErrorFor(ctx, err)

@@ -441,8 +441,11 @@ func outcomeError(o store.Outcome, c *store.Command) *Error {
 		e.Value = o.Detail
 		e.Message = "tuple " + truncate(o.Detail) + " does not exist"
 		e.Fix = `to accept that, set on_missing to "ignore"`
-	case store.CodeNotSingle:
-		return notSingleError(o, c)
+	case store.CodeNotSingle, store.CodeCycle, store.CodeTooDeep:
+		return refusedUpdate(o.Code, o.Index, c.Updates[o.Index].Tuple)
+	case store.CodeTooManyFollowed:
+		return &Error{Reason: apierr.AcyclicRelation, Field: "updates", Fix: "send fewer updates in each write",
+			Message: "the acyclic relations lead upwards from these tuples through too many objects for one write"}
 	case store.CodePrecondition:
 		if o.Index < len(c.Preconditions) {
 			if name, isFence := strings.CutPrefix(c.Preconditions[o.Index].Record, fencePrefix); isFence {

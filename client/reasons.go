@@ -193,6 +193,9 @@ const (
 	// ReasonSingleRelation has the code FAILED_PRECONDITION. A single relation would get a second
 	// tuple, a userset, a wildcard or an expiry. To move an object, use OPERATION_REPLACE.
 	ReasonSingleRelation Reason = "SINGLE_RELATION"
+	// ReasonAcyclicRelation has the code FAILED_PRECONDITION. A tuple of an acyclic relation would
+	// lead an object back to itself, or has too many such tuples above it. Choose another subject.
+	ReasonAcyclicRelation Reason = "ACYCLIC_RELATION"
 	// ReasonRequestIDReused has the code FAILED_PRECONDITION. A different write has used this
 	// request ID. Give each write its own ID.
 	ReasonRequestIDReused Reason = "REQUEST_ID_REUSED"

@@ -11,6 +11,8 @@ import (
 type Constraints struct {
 	// Single lists relations in which an object has at most one tuple, such as "project#organization".
 	Single []string `json:"single,omitempty"`
+	// Acyclic lists single relations that, followed together, never lead an object back to itself, such as "folder#parent".
+	Acyclic []string `json:"acyclic,omitempty"`
 
 	// Never lists invariants, such as "project: view & organization->banned". The server proves for every new
 	// schema that these expressions grant nobody.
@@ -22,11 +24,11 @@ func (c *Constraints) message() *pb.Constraints {
 	if c == nil {
 		return nil
 	}
-	return &pb.Constraints{Single: c.Single, Never: c.Never}
+	return &pb.Constraints{Single: c.Single, Acyclic: c.Acyclic, Never: c.Never}
 }
 
 func constraintsFrom(m *pb.Constraints) Constraints {
-	return Constraints{Single: m.GetSingle(), Never: m.GetNever()}
+	return Constraints{Single: m.GetSingle(), Acyclic: m.GetAcyclic(), Never: m.GetNever()}
 }
 
 // A WriteSchemaRequest replaces the schema of a tenant.

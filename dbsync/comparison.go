@@ -23,7 +23,8 @@ const maxReadIDs = 1000
 // A Comparison says how the tuples in pemba differ from one snapshot of a source.
 type Comparison struct {
 	// Differences and BadRows are ordered by shape as in the source's list of shapes, then by object and subject.
-	// The second tuples of single relations follow the other bad rows.
+	// The rows that break constraints follow the other bad rows, and the missing tuples of acyclic relations are ordered
+	// from the top down.
 	Differences []Difference
 	BadRows     []BadRow
 	// Warnings describes probable mistakes in the queries.
@@ -172,7 +173,11 @@ func compare(ctx context.Context, c *client.Client, consistency client.Consisten
 		}
 		comparison.add(m, m.rules.now(), marks[m.shape])
 	}
-	if err := comparison.keepSingle(ctx, c, consistency, r, progress); err != nil {
+	reader := &rowReader{ctx: ctx, client: c, consistency: consistency, progress: progress, stored: map[tuple.Key]tuple.Subject{}}
+	if err := comparison.keepSingle(r, reader); err != nil {
+		return nil, err
+	}
+	if err := comparison.keepAcyclic(r, reader); err != nil {
 		return nil, err
 	}
 	return comparison, nil

@@ -69,8 +69,8 @@ type BadRow struct {
 
 	// isSecond says that the row is bad only because its object has another tuple in a single relation.
 	isSecond bool
-	// mayHeal says that the row can become good without a mark, because another sync deletes that tuple, or because a row
-	// with which it disagrees expires.
+	// mayHeal says that the row can become good without a mark, because another sync deletes that tuple, because a row
+	// with which it disagrees expires, or because another row ends its cycle.
 	mayHeal bool
 }
 

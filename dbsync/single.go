@@ -19,28 +19,50 @@ func (r *rules) isSingle(shape tuple.Shape) bool { return r.single.Has(shape.Typ
 
 // keepSingle changes the differences, so that no write of them can give an object two tuples in a single relation. It
 // reads what these objects have now, because the comparison may not cover the shape or the subject of that tuple.
-func (c *Comparison) keepSingle(ctx context.Context, pemba *client.Client, consistency client.Consistency, r *rules, progress func()) error {
-	objects := map[tuple.Filter]map[string]bool{}
+func (c *Comparison) keepSingle(r *rules, reader *rowReader) error {
+	var rows []tuple.Key
 	for i := range c.Differences {
 		if t := &c.Differences[i].Tuple; c.Differences[i].Kind == Missing && r.isSingle(t.Shape()) {
-			relation := tuple.Filter{Type: t.Object.Type, Relation: t.Relation}
-			if objects[relation] == nil {
-				objects[relation] = map[string]bool{}
-			}
-			objects[relation][t.Object.ID] = true
+			rows = append(rows, singleRowOf(t))
 		}
 	}
-	stored := map[tuple.Key]tuple.Subject{}
+	if err := reader.read(rows); err != nil {
+		return err
+	}
+	c.dropSecondTuples(r, maps.Clone(reader.stored))
+	return nil
+}
+
+// A rowReader reads the tuples of single relations for one comparison.
+type rowReader struct {
+	ctx         context.Context
+	client      *client.Client
+	consistency client.Consistency
+	progress    func()
+	// stored has the subjects that have been found, by the result of singleRowOf.
+	stored map[tuple.Key]tuple.Subject
+}
+
+// read adds the subjects of the rows to r.stored.
+func (r *rowReader) read(rows []tuple.Key) error {
+	objects := map[tuple.Filter]map[string]bool{}
+	for _, row := range rows {
+		relation := tuple.Filter{Type: row.Object.Type, Relation: row.Relation}
+		if objects[relation] == nil {
+			objects[relation] = map[string]bool{}
+		}
+		objects[relation][row.Object.ID] = true
+	}
 	for relation, ids := range objects {
 		for chunk := range slices.Chunk(slices.Sorted(maps.Keys(ids)), maxReadIDs) {
-			request := client.ReadRequest{Filter: relation, IDs: chunk, Consistency: consistency}
-			err := outlastRateLimit(ctx, func() error {
-				defer progress()
-				for t, err := range pemba.ReadTuples(ctx, request) {
+			request := client.ReadRequest{Filter: relation, IDs: chunk, Consistency: r.consistency}
+			err := outlastRateLimit(r.ctx, func() error {
+				defer r.progress()
+				for t, err := range r.client.ReadTuples(r.ctx, request) {
 					if err != nil {
 						return err
 					}
-					stored[singleRowOf(&t)] = t.Subject
+					r.stored[singleRowOf(&t)] = t.Subject
 				}
 				return nil
 			})
@@ -49,7 +71,6 @@ func (c *Comparison) keepSingle(ctx context.Context, pemba *client.Client, consi
 			}
 		}
 	}
-	c.dropSecondTuples(r, stored)
 	return nil
 }
 

@@ -740,6 +740,10 @@ single:
   - folder#project
   - document#folder
 
+# No write can move a folder into itself, or into a folder below it.
+acyclic:
+  - folder#parent
+
 # What must never be possible, whatever tuples are stored.
 never:
   # A suspended member loses everything

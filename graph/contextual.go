@@ -234,7 +234,7 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question
 		}
 		r.locals.addToIndex()
 	}
-	if err := checkSingle(ctx, v, q.Contextual, r.Scheduler); err != nil {
+	if err := checkContextual(ctx, v, q.Contextual, r.Scheduler); err != nil {
 		return err
 	}
 	// The rows have stopped growing, so pointers into them stay valid.
@@ -246,42 +246,50 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Question
 	return nil
 }
 
-// checkSingle returns an error unless the contextual tuples could be written to the single relations of v. Proofs
-// rely on that. scheduler may be nil.
-func checkSingle(ctx context.Context, v store.View, tuples []tuple.Tuple, scheduler Scheduler) error {
-	single := v.SingleRelations()
-	if len(single) == 0 {
+// checkContextual returns an error unless the contextual tuples could be written to the single and acyclic relations
+// of v. Proofs rely on that. scheduler may be nil.
+func checkContextual(ctx context.Context, v store.View, tuples []tuple.Tuple, scheduler Scheduler) error {
+	if len(v.SingleRelations()) == 0 {
 		return nil
+	}
+	i, code, err := CheckConstraints(ctx, v, Writes(tuples...), scheduler)
+	if err != nil || code == store.OK {
+		return err
+	}
+	return &ContextualError{Index: i, Err: ConstraintError(code, tuples[i])}
+}
+
+// CheckConstraints is store.View.CheckConstraints for a write that makes the changes. scheduler may be nil.
+func CheckConstraints(ctx context.Context, v store.View, changes []Override, scheduler Scheduler) (index int, code store.Code, err error) {
+	updates := make([]store.Update, len(changes))
+	for i, o := range changes {
+		updates[i] = store.Update{Op: store.OpTouch, Tuple: o.Tuple}
+		if o.Effect == EffectHide {
+			updates[i].Op = store.OpDelete
+		}
 	}
 	pause := pace.Never
 	if scheduler != nil {
 		pause = func() error { return scheduler.Pause(ctx) }
 	}
-	isTaken := map[tuple.Key]bool{}
-	for i, t := range tuples {
-		if !single.Has(t.Object.Type, t.Relation) {
-			continue
-		}
-		hasRival, err := v.HasRival(t, pause)
-		if err != nil {
-			return err
-		}
-		row := tuple.Key{Object: t.Object, Relation: t.Relation}
-		if hasRival || isTaken[row] || !store.FitsSingle(t) {
-			return &ContextualError{Index: i, Err: NotSingleError(t)}
-		}
-		isTaken[row] = true
-	}
-	return nil
+	return v.CheckConstraints(updates, pause)
 }
 
-// NotSingleError returns the error for a tuple that its single relation cannot have: either at all, or beside another tuple.
-func NotSingleError(t tuple.Tuple) *schema.NotAllowedError {
-	e := &schema.NotAllowedError{Kind: schema.NotSingle, Field: "relation", Value: t.Relation}
-	e.Message = "is single, and " + t.Object.String() + " would have two tuples in it"
-	e.Hint = "give the object only one"
-	if !store.FitsSingle(t) {
-		e.Message = "is single, so its tuple cannot have a userset, a wildcard or an expiry"
+// ConstraintError returns the error for a tuple that a single or acyclic relation refuses with the code.
+func ConstraintError(code store.Code, t tuple.Tuple) *schema.NotAllowedError {
+	e := &schema.NotAllowedError{Kind: schema.NotAcyclic, Field: "relation", Value: t.Relation}
+	switch {
+	case code == store.CodeCycle:
+		e.Message = "is acyclic, and " + t.Object.String() + " would lead back to itself"
+		e.Hint = "choose a subject that is neither the object nor below it"
+	case code == store.CodeTooDeep:
+		e.Message = "is acyclic, and more than " + Thousands(store.MaxFollowed) + " tuples would lead upwards from " + t.Object.String()
+		e.Hint = "choose a subject that is nearer to the top"
+	case store.FitsSingle(t):
+		e.Kind, e.Message = schema.NotSingle, "is single, and "+t.Object.String()+" would have two tuples in it"
+		e.Hint = "give the object only one"
+	default:
+		e.Kind, e.Message = schema.NotSingle, "is single, so its tuple cannot have a userset, a wildcard or an expiry"
 		e.Hint = "use a plain object without an expiry"
 	}
 	return e

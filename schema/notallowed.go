@@ -47,6 +47,8 @@ const (
 	DuplicateTuple
 	// NotSingle means that a single relation cannot have the tuple: either at all, or beside another tuple.
 	NotSingle
+	// NotAcyclic means that the tuple would close a cycle of acyclic relations, or has too many of their tuples above it.
+	NotAcyclic
 )
 
 func (e *NotAllowedError) Error() string {

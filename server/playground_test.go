@@ -125,6 +125,8 @@ func TestPlayground_MarksProofsThatExcludeCycles(t *testing.T) {
   }
 never:
   - doc: view - viewer
+single: [doc#parent]
+acyclic: [doc#parent]
 `)
 	want := []any{map[string]any{"line": 9., "text": "never doc: view - viewer: proved for data without cycles", "excludesCycles": true}}
 	if diff := cmp.Diff(want, got["proved"]); diff != "" {

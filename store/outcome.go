@@ -51,6 +51,13 @@ const (
 	// CodeNotSingle means that Updates[Index] would give an object a second tuple in a single relation, or one
 	// that such a relation cannot have. See SingleRelations.
 	CodeNotSingle
+	// CodeCycle means that Updates[Index] would lead its object back to itself through the acyclic relations.
+	CodeCycle
+	// CodeTooDeep means that the acyclic relations lead upwards from Updates[Index] through more than MaxFollowed tuples.
+	CodeTooDeep
+	// CodeTooManyFollowed means that the updates up to Updates[Index] have more than MaxFollowedObjects objects
+	// above them in the acyclic relations.
+	CodeTooManyFollowed
 )
 
 var codeText = [...]string{
@@ -73,6 +80,9 @@ var codeText = [...]string{
 	CodeDiffers:           "tuple exists with another caveat",
 	CodeRequestInFuture:   "the request ID is from the future",
 	CodeNotSingle:         "the relation is single",
+	CodeCycle:             "the relation is acyclic",
+	CodeTooDeep:           "too many tuples above one of an acyclic relation",
+	CodeTooManyFollowed:   "too many tuples above those of one write",
 }
 
 func (c Code) String() string {

@@ -63,7 +63,7 @@ func TestScan_InterruptedIsAnError(t *testing.T) {
 	v := harness.Must(s.View("default", 0))
 	stop := func() error { return context.Canceled }
 	all := func(tuple.Tuple) bool { return true }
-	_, rivalErr := v.HasRival(parse(t, "doc:a#viewer@user:x"), stop)
+	_, _, rivalErr := v.rival(parse(t, "doc:a#viewer@user:x"), stop)
 	_, singleErr := v.NotSingle(singleParent, 0, 1, stop)
 	capture := s.Capture()
 	capture.Pause = stop
@@ -72,7 +72,7 @@ func TestScan_InterruptedIsAnError(t *testing.T) {
 	for name, err := range map[string]error{
 		"ScanByAge": v.ScanByAge(tuple.Filter{Type: "doc", ID: "a"}, nil, stop, all),
 		"Objects":   v.Objects(nil, stop, func(int, ObjectID) {}),
-		"HasRival":  rivalErr, "NotSingle": singleErr, "WriteTo": writeErr, "VerifiedHash": hashErr,
+		"rival":     rivalErr, "NotSingle": singleErr, "WriteTo": writeErr, "VerifiedHash": hashErr,
 	} {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("%s: got %v, want the error of the pause", name, err)

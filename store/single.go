@@ -17,16 +17,22 @@ import (
 const SingleRecord = "single"
 
 // SingleRelations is a set of relations in which an object may have only one tuple, for which FitsSingle must be
-// true. It has a sorted line "TYPE#RELATION" for each. Every write consults it, so it is searched without being
-// decoded. The zero value is the empty set.
+// true. It has a sorted line "TYPE#RELATION" for each, and a line "^TYPE#RELATION" for each that is also acyclic. Every
+// write consults it, so it is searched without being decoded. The zero value is the empty set.
 type SingleRelations []byte
 
-// NewSingleRelations returns the set of the relations, each of which has the form TYPE#RELATION.
-func NewSingleRelations(relations []string) SingleRelations {
-	if len(relations) == 0 {
+// NewSingleRelations returns the set of the relations, each of which has the form TYPE#RELATION. acyclic lists
+// those of them that are also acyclic.
+func NewSingleRelations(relations []string, acyclic ...string) SingleRelations {
+	lines := slices.Clone(relations)
+	for _, relation := range acyclic {
+		lines = append(lines, acyclicMark+relation)
+	}
+	if len(lines) == 0 {
 		return nil
 	}
-	return SingleRelations(strings.Join(slices.Sorted(slices.Values(relations)), "\n") + "\n")
+	slices.Sort(lines)
+	return SingleRelations(strings.Join(lines, "\n") + "\n")
 }
 
 // Has reports whether a relation of a type is single.
@@ -36,11 +42,15 @@ func (s SingleRelations) Has(typ, relation string) bool {
 	line = append(line, '#')
 	line = append(line, relation...)
 	line = append(line, '\n')
-	start := sort.Search(len(s), func(i int) bool {
+	return bytes.HasPrefix(s[s.search(line):], line)
+}
+
+// search returns the position of the first line that is not below the given text.
+func (s SingleRelations) search(line []byte) int {
+	return sort.Search(len(s), func(i int) bool {
 		lineStart := bytes.LastIndexByte(s[:i], '\n') + 1
 		return bytes.Compare(s[lineStart:], line) >= 0
 	})
-	return bytes.HasPrefix(s[start:], line)
 }
 
 // SingleRelations returns the relations that are single in v.
@@ -113,7 +123,7 @@ func (a *applier) checkSingle(g *generation, c *Command) Outcome {
 }
 
 // singleSince evaluates a PreSingle. It describes the oldest live tuple that was written after the revision since
-// and breaks one of the single relations, or returns "" if there is none. since must not be below the horizon.
+// and breaks one of the single or acyclic relations, or returns "" if there is none. since must not be below the horizon.
 //
 // Each version takes as much scan credit as it has added. ok is false if the tenant lacks that credit.
 func (g *generation) singleSince(single SingleRelations, since uint64) (violation string, ok bool) {
@@ -125,7 +135,7 @@ func (g *generation) singleSince(single SingleRelations, since uint64) (violatio
 	g.scanCredit -= max(excess, 0)
 	g.steps += int(g.versions.len() - old)
 	newest := View{g: g, rev: newestRevision, limit: g.versions.len()}
-	for t := range newest.inSingle(single, old, pace.Never) { //nolint:errcheck // a scan that never pauses has no error
+	for t := range newest.inRelations(single.Has, old, pace.Never) { //nolint:errcheck // a scan that never pauses has no error
 		isAllowed := FitsSingle(t)
 		filter := rowFilter(t)
 		own := g.newestOf(t)
@@ -139,26 +149,26 @@ func (g *generation) singleSince(single SingleRelations, since uint64) (violatio
 			return fmt.Sprintf("%s was written after revision %d", t.Key(), since), true
 		}
 	}
-	return "", true
+	return g.acyclicSince(single, old, since)
 }
 
-// inSingle yields the tuples of the single relations whose references are above after, oldest first. If pause fails,
+// inRelations yields the tuples of the selected relations whose references are above after, oldest first. If pause fails,
 // the last pair has its error.
-func (v View) inSingle(single SingleRelations, after uint32, pause func() error) iter.Seq2[tuple.Tuple, error] {
+func (v View) inRelations(selects func(typ, relation string) bool, after uint32, pause func() error) iter.Seq2[tuple.Tuple, error] {
 	return func(yield func(tuple.Tuple, error) bool) {
 		syms := v.g.syms
-		isSingle := map[ShapeID]bool{}
+		isSelected := map[ShapeID]bool{}
 		for ref := after + 1; ref <= v.limit; ref++ {
 			if err := pauseAt(ref, pause); err != nil {
 				yield(tuple.Tuple{}, err)
 				return
 			}
 			ver := v.g.versions.at(ref)
-			isWanted, isKnown := isSingle[ver.shape]
+			isWanted, isKnown := isSelected[ver.shape]
 			if !isKnown {
 				shape := syms.Shape(ver.shape)
-				isWanted = single.Has(syms.Name(shape.Type), syms.Name(shape.Relation))
-				isSingle[ver.shape] = isWanted
+				isWanted = selects(syms.Name(shape.Type), syms.Name(shape.Relation))
+				isSelected[ver.shape] = isWanted
 			}
 			if isWanted && !v.g.hasEndedBy(ver, v.rev) && !yield(v.Tuple(v.g.value(ver)), nil) {
 				return
@@ -167,14 +177,14 @@ func (v View) inSingle(single SingleRelations, after uint32, pause func() error)
 	}
 }
 
-// HasRival reports whether a tuple, expired or not, has the object and the relation of t and another subject. pause and
+// rival returns a tuple, expired or not, that has the object and the relation of t and another subject. pause and
 // the error are as for Scan.
-func (v View) HasRival(t tuple.Tuple, pause func() error) (hasRival bool, err error) {
+func (v View) rival(t tuple.Tuple, pause func() error) (rival tuple.Tuple, isFound bool, err error) {
 	err = v.Scan(rowFilter(t), nil, pause, func(stored tuple.Tuple) bool {
-		hasRival = stored.Subject != t.Subject
-		return !hasRival
+		rival, isFound = stored, stored.Subject != t.Subject
+		return !isFound
 	})
-	return hasRival, err
+	return rival, isFound, err
 }
 
 // NotSingle returns up to limit tuples of v, expired or not, that keep the relations from being single. It looks only
@@ -183,15 +193,11 @@ func (v View) HasRival(t tuple.Tuple, pause func() error) (hasRival bool, err er
 //
 // NotSingle calls pause regularly, and stops at its first error.
 func (v View) NotSingle(single SingleRelations, since uint64, limit int, pause func() error) (found []tuple.Tuple, err error) {
-	after, ok := v.g.limit(since)
-	if !ok || since < v.horizon {
-		after = 0
-	}
-	for t, err := range v.inSingle(single, after, pause) {
+	for t, err := range v.inRelations(single.Has, v.lastRefAt(since), pause) {
 		if err != nil {
 			return nil, err
 		}
-		hasRival, err := v.HasRival(t, pause)
+		_, hasRival, err := v.rival(t, pause)
 		if err != nil {
 			return nil, err
 		}
@@ -206,4 +212,44 @@ func (v View) NotSingle(single SingleRelations, since uint64, limit int, pause f
 		}
 	}
 	return found, nil
+}
+
+// lastRefAt returns the last reference at a revision, or 0 if that is below the horizon.
+func (v View) lastRefAt(rev uint64) uint32 {
+	ref, ok := v.g.limit(rev)
+	if !ok || rev < v.horizon {
+		return 0
+	}
+	return ref
+}
+
+// CheckConstraints returns the first of the updates that Apply would refuse at v because of a single or acyclic
+// relation, with CodeNotSingle, CodeCycle or CodeTooDeep. If there is none, code is OK. pause is as for NotSingle.
+func (v View) CheckConstraints(updates []Update, pause func() error) (index int, code Code, err error) {
+	single := v.SingleRelations()
+	isDeleted, isWritten := map[tuple.Key]bool{}, map[tuple.Key]bool{}
+	for i := range updates {
+		if u := &updates[i]; u.Op == OpDelete {
+			isDeleted[u.Tuple.Key()] = true
+		}
+	}
+	for i := range updates {
+		u := &updates[i]
+		if u.Op == OpDelete || !single.Has(u.Tuple.Object.Type, u.Tuple.Relation) {
+			continue
+		}
+		rival, hasRival, err := v.rival(u.Tuple, pause)
+		if err != nil {
+			return 0, OK, err
+		}
+		row := tuple.Key{Object: u.Tuple.Object, Relation: u.Tuple.Relation}
+		if hasRival && u.Op != OpReplace && !isDeleted[rival.Key()] || isWritten[row] || !FitsSingle(u.Tuple) {
+			return i, CodeNotSingle, nil
+		}
+		isWritten[row] = true
+	}
+	if len(isWritten) == 0 || !single.HasAcyclic() {
+		return 0, OK, nil
+	}
+	return v.checkAcyclic(updates, pause)
 }

@@ -36,7 +36,8 @@ func (f *File) Check() (tuples []tuple.Tuple, warnings Errors, err error) {
 // and an error for each invalid or duplicate tuple. It stops early if pause fails.
 func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
 	seen := make(map[tuple.Key]TupleLine)
-	single := store.NewSingleRelations(f.Constraints().Single)
+	single := f.Constraints().Relations()
+	hierarchy := store.NewHierarchy(single, nil)
 	isTaken := map[tuple.Key]bool{}
 	for _, source := range f.Tuples {
 		if pause() != nil {
@@ -50,8 +51,14 @@ func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.
 			err = fmt.Errorf("%s is a duplicate of %s", t.Key(), f.describeLine(first))
 		}
 		if row := (tuple.Key{Object: t.Object, Relation: t.Relation}); err == nil && single.Has(t.Object.Type, t.Relation) {
+			_, code := hierarchy.Follow(t)
 			if isTaken[row] || !store.FitsSingle(t) {
-				err = graph.NotSingleError(t)
+				code = store.CodeNotSingle
+			}
+			if code == store.OK {
+				hierarchy.Put(t)
+			} else {
+				err = graph.ConstraintError(code, t)
 			}
 			isTaken[row] = true
 		}

@@ -27,8 +27,9 @@ type File struct {
 	Tuples     []TupleLine
 	Assertions []Assertion
 	Expected   []Expectation
-	// Single and Invariants are the constraints. Each single relation has the form TYPE#RELATION.
+	// Single, Acyclic and Invariants are the constraints. Each relation has the form TYPE#RELATION.
 	Single     []Part
+	Acyclic    []Part
 	Invariants []Invariant
 
 	// isSilenced has the lines for which a comment silences the warning about unknown IDs.
@@ -165,10 +166,14 @@ func (f *File) parseSection(key, value *yaml.Node) error {
 		var err error
 		f.Single, err = f.parseList(value)
 		return err
+	case "acyclic":
+		var err error
+		f.Acyclic, err = f.parseList(value)
+		return err
 	case "never":
 		return f.parseInvariants(value)
 	}
-	return f.errorAt(key, "unknown key %q; the keys are schema, schemaFile, relationships, assertions, validation, single and never", key.Value)
+	return f.errorAt(key, "unknown key %q; the keys are schema, schemaFile, relationships, assertions, validation, single, acyclic and never", key.Value)
 }
 
 func (f *File) errorAt(node *yaml.Node, format string, args ...any) error {

@@ -103,9 +103,10 @@ func indentLines(text, indent, newline string) string {
 // Print returns a validation file that has exactly the text of a schema, and its constraints.
 func Print(schemaText string, constraints constraint.Set) (string, error) {
 	file := struct {
-		Single []string            `yaml:",omitempty"`
-		Never  []map[string]string `yaml:",omitempty"`
-	}{Single: constraints.Single}
+		Single  []string            `yaml:",omitempty"`
+		Acyclic []string            `yaml:",omitempty"`
+		Never   []map[string]string `yaml:",omitempty"`
+	}{Single: constraints.Single, Acyclic: constraints.Acyclic}
 	for _, text := range constraints.Never {
 		typ, expression, _ := strings.Cut(text, ": ")
 		file.Never = append(file.Never, map[string]string{typ: expression})

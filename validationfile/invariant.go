@@ -3,6 +3,7 @@ package validationfile
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v3"
@@ -35,10 +36,13 @@ func (p Proof) ExcludesCycles() bool { return p.Verdict == prove.ProvedWithoutCy
 // constraintText returns the invariant in the form of constraint.Set.Never.
 func (i Invariant) constraintText() string { return i.Type + ": " + i.Text }
 
-// Constraints returns the single relations and the invariants of the file, in its order.
+// Constraints returns the constraints of the file, in its order.
 func (f *File) Constraints() (set constraint.Set) {
 	for _, relation := range f.Single {
 		set.Single = append(set.Single, relation.Text)
+	}
+	for _, relation := range f.Acyclic {
+		set.Acyclic = append(set.Acyclic, relation.Text)
 	}
 	for _, invariant := range f.Invariants {
 		set.Never = append(set.Never, invariant.constraintText())
@@ -79,12 +83,13 @@ func (f *File) checkConstraints(ctx context.Context, pause schema.Pauser, s *sch
 	if err != nil {
 		return err
 	}
-	for i, relation := range f.Single {
+	relations := slices.Concat(f.Single, f.Acyclic)
+	for i, relation := range relations {
 		if results[i].Fails() {
 			r.Errors = append(r.Errors, &Error{Name: f.Name, Line: relation.Line, Text: results[i].String()})
 		}
 	}
-	for i, result := range results[len(f.Single):] {
+	for i, result := range results[len(relations):] {
 		invariant := f.Invariants[i]
 		if result.Fails() {
 			reason := strings.Join(result.Lines(), "\n")

@@ -16,9 +16,9 @@ import (
 // A suite runs the tests and invariants of a valid file on variants of its schema. It skips those that
 // cannot notice the difference.
 type suite struct {
-	schema  *schema.Schema
-	symbols *store.Symbols
-	single  []string
+	schema      *schema.Schema
+	symbols     *store.Symbols
+	constraints constraint.Set
 
 	tests      []suiteTest
 	invariants []suiteInvariant
@@ -59,7 +59,7 @@ func newSuite(ctx context.Context, f *File) (*suite, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &suite{schema: parsed, symbols: symbols, single: f.Constraints().Single, known: map[schema.RelationName]dependencies{}}
+	s := &suite{schema: parsed, symbols: symbols, constraints: f.Constraints(), known: map[schema.RelationName]dependencies{}}
 	return s, s.addTestsOf(ctx, f, ev)
 }
 
@@ -121,7 +121,7 @@ func (s *suite) passesWithout(ctx context.Context, o operand) (bool, error) {
 		if !invariant.dependencies[o.relation] {
 			continue
 		}
-		set := constraint.Set{Single: s.single, Never: []string{invariant.constraintText()}}
+		set := constraint.Set{Single: s.constraints.Single, Acyclic: s.constraints.Acyclic, Never: []string{invariant.constraintText()}}
 		results, err := constraint.Check(ctx, func() error { return context.Cause(ctx) }, variant, set, nil)
 		if err != nil || slices.ContainsFunc(results, constraint.Result.Fails) {
 			return false, err

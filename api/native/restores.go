@@ -14,7 +14,7 @@ import (
 // the tenant.
 func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestoreRequest) (*pembav1.BeginRestoreResponse, error) {
 	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema(), Tokens: r.GetTokens()}
-	request.Constraints = authz.Constraints{Single: r.GetConstraints().GetSingle(), Never: r.GetConstraints().GetNever()}
+	request.Constraints = authz.Constraints{Single: r.GetConstraints().GetSingle(), Acyclic: r.GetConstraints().GetAcyclic(), Never: r.GetConstraints().GetNever()}
 	if st := r.GetStore(); st != nil {
 		request.Store = &authz.FGAStore{Name: st.GetName(), Created: st.GetCreateTime().AsTime()}
 	}

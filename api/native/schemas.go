@@ -49,7 +49,7 @@ func constraintsOf(m *pembav1.Constraints) *authz.Constraints {
 	if m == nil {
 		return nil
 	}
-	return &authz.Constraints{Single: m.GetSingle(), Never: m.GetNever()}
+	return &authz.Constraints{Single: m.GetSingle(), Acyclic: m.GetAcyclic(), Never: m.GetNever()}
 }
 
 // protoConstraints converts constraints for a response. It returns nil if they are empty.
@@ -57,7 +57,7 @@ func protoConstraints(c authz.Constraints) *pembav1.Constraints {
 	if c.IsEmpty() {
 		return nil
 	}
-	return &pembav1.Constraints{Single: c.Single, Never: c.Never}
+	return &pembav1.Constraints{Single: c.Single, Acyclic: c.Acyclic, Never: c.Never}
 }
 
 func protoWarnings(warnings []authz.Warning) []*pembav1.SchemaWarning {

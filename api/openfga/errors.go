@@ -71,6 +71,7 @@ var (
 		apierr.TupleMissing:     writeFailed,
 		apierr.ManagedRelation:  malformed,
 		apierr.SingleRelation:   malformed,
+		apierr.AcyclicRelation:  malformed,
 		apierr.ConstraintBroken: invalidModel,
 		apierr.SchemaBreaksSync: invalidModel,
 		apierr.SyncTooOld:       malformed,

@@ -20,6 +20,7 @@ type confirmer struct {
 	pause     schema.Pauser
 	schema    *schema.Schema
 	invariant *schema.Invariant
+	relations store.SingleRelations
 	// graph and view are set for the first counterexample. The view has no tuples.
 	graph *graph.Graph
 	view  store.View
@@ -32,8 +33,15 @@ func (c *confirmer) Pause(context.Context) error { return c.pause() }
 func (c *confirmer) Acquire(context.Context) error { return c.pause() }
 
 // confirm reports whether the expression of the invariant allows the subject of found. A check that fails,
-// for example at the depth limit, confirms nothing.
+// for example at the depth limit, confirms nothing. Neither do tuples that an acyclic relation would refuse.
 func (c *confirmer) confirm(ctx context.Context, found *prove.Counterexample) (bool, error) {
+	hierarchy := store.NewHierarchy(c.relations, nil)
+	for _, t := range found.Tuples {
+		if _, code := hierarchy.Follow(t.Tuple); code != store.OK {
+			return false, nil
+		}
+		hierarchy.Put(t.Tuple)
+	}
 	if c.graph == nil {
 		if err := c.compile(); err != nil {
 			return false, err

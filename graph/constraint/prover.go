@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pemba-authz/pemba/schema"
@@ -20,12 +21,14 @@ type Result struct {
 
 	// Mistake says why the constraint does not fit the schema, for example because the schema lacks one of its names.
 	Mistake string
-	// IsSingle says that the constraint is a single relation. Only an invariant has the fields below.
-	IsSingle bool
+	// IsRelation says that the constraint is a single or acyclic relation. Only an invariant has the fields below.
+	IsRelation bool
 
 	Verdict prove.Verdict
 	// Reason says why the verdict is prove.Undecided.
 	Reason string
+	// Unlisted holds the relations whose cycles the verdict prove.ProvedWithoutCycles excludes, but no constraint does.
+	Unlisted []string
 	// Counterexample is set if the verdict is prove.Violated. It is also set if the invariant is undecided
 	// only because no context was found for a caveat of the counterexample.
 	Counterexample *Counterexample
@@ -35,7 +38,7 @@ type Result struct {
 
 // Fails reports whether the constraint keeps the schema from being written.
 func (r Result) Fails() bool {
-	return r.Change != Removed && (r.Mistake != "" || !r.IsSingle && !r.Verdict.IsProved())
+	return r.Change != Removed && (r.Mistake != "" || !r.IsRelation && !r.Verdict.IsProved() || len(r.Unlisted) > 0)
 }
 
 // Outcome describes the result without the constraint and without the tuples of a counterexample.
@@ -43,8 +46,10 @@ func (r Result) Outcome() string {
 	switch {
 	case r.Change == Removed || r.Mistake != "":
 		return r.Mistake
-	case r.IsSingle:
+	case r.IsRelation:
 		return "enforced"
+	case len(r.Unlisted) > 0:
+		return fmt.Sprintf(`%s, but "acyclic" does not list %s`, r.Verdict, strings.Join(r.Unlisted, ", "))
 	case r.Verdict == prove.Undecided:
 		return fmt.Sprintf("%s: %s", r.Verdict, r.Reason)
 	case r.Verdict == prove.Violated:
@@ -64,8 +69,8 @@ func (r Result) Lines() []string {
 	return r.Counterexample.Lines
 }
 
-// Check returns a result for each single relation of set, and then for each invariant. The schema s must be
-// valid. Counterexamples do not use the objects in taken. The error is that of pause.
+// Check returns a result for each single relation of set, then for each acyclic one, and then for each invariant.
+// The schema s must be valid. Counterexamples do not use the objects in taken. The error is that of pause.
 func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, taken []tuple.Object) ([]Result, error) {
 	var results []Result
 	var single []schema.RelationName
@@ -74,7 +79,7 @@ func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, 
 			return nil, err
 		}
 		name, err := pause.ParseSingle(s, text)
-		r := Result{Constraint: "single " + oneLine(text), IsSingle: true, Mistake: mistakeIn(err)}
+		r := Result{Constraint: "single " + oneLine(text), IsRelation: true, Mistake: mistakeIn(err)}
 		switch {
 		case err == nil:
 			single = append(single, name)
@@ -83,10 +88,17 @@ func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, 
 		}
 		results = append(results, r)
 	}
+	for _, text := range set.Acyclic {
+		r := Result{Constraint: "acyclic " + oneLine(text), IsRelation: true}
+		if !slices.Contains(set.Single, text) {
+			r.Mistake = `only a single relation can be acyclic; add it to the list "single", too`
+		}
+		results = append(results, r)
+	}
 	names := newNamer(taken)
 	contexts := &contextGuesser{pause: pause, schema: s, known: map[caveatValue]guess{}}
 	for _, text := range set.Never {
-		r, found, err := decide(ctx, pause, s, single, text)
+		r, found, err := decide(ctx, pause, s, single, set, text)
 		if err != nil {
 			return nil, err
 		}
@@ -107,7 +119,9 @@ func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, 
 }
 
 // decide parses and decides an invariant. It returns a counterexample in the form of package prove, and not in the result.
-func decide(ctx context.Context, pause schema.Pauser, s *schema.Schema, single []schema.RelationName, text string) (Result, *prove.Counterexample, error) {
+func decide(
+	ctx context.Context, pause schema.Pauser, s *schema.Schema, single []schema.RelationName, set Set, text string,
+) (Result, *prove.Counterexample, error) {
 	r := Result{Constraint: "never " + oneLine(text)}
 	if err := pause(); err != nil {
 		return r, nil, err
@@ -117,7 +131,7 @@ func decide(ctx context.Context, pause schema.Pauser, s *schema.Schema, single [
 	var result prove.Result
 	if err == nil {
 		invariant.Single = single
-		c := &confirmer{pause: pause, schema: s, invariant: invariant}
+		c := &confirmer{pause: pause, schema: s, invariant: invariant, relations: set.Relations()}
 		result, err = prove.Prove(pause, s, invariant, func(found *prove.Counterexample) (bool, error) { return c.confirm(ctx, found) })
 	}
 	r.Mistake = mistakeIn(err)
@@ -125,6 +139,11 @@ func decide(ctx context.Context, pause schema.Pauser, s *schema.Schema, single [
 		return r, nil, nil
 	}
 	r.Invariant, r.Verdict, r.Reason = invariant, result.Verdict, result.Reason
+	for _, relation := range result.Cyclic {
+		if !slices.Contains(set.Acyclic, relation.String()) {
+			r.Unlisted = append(r.Unlisted, relation.String())
+		}
+	}
 	return r, result.Counterexample, err
 }
 

@@ -1,6 +1,6 @@
-// Package constraint checks the constraints of a schema: its single relations and its invariants. It lets package
-// prove decide each invariant, and confirms counterexamples with the evaluator. Validation files and the server
-// both use it, so they agree. See DESIGN.md.
+// Package constraint checks the constraints of a schema: its single and acyclic relations, and its invariants.
+// It lets package prove decide each invariant, and confirms counterexamples with the evaluator. Validation files
+// and the server both use it, so they agree. See DESIGN.md.
 //
 // This package is not part of the supported API and may change in any version.
 package constraint
@@ -9,12 +9,16 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/pemba-authz/pemba/store"
 )
 
 // These constants limit the constraints of one schema.
 const (
 	MaxInvariants = 200
 	MaxSingle     = 1000
+	// MaxAcyclic is low, because Apply looks into each acyclic relation of each object that it passes.
+	MaxAcyclic = 32
 	// MaxBytes limits the text of all constraints together.
 	MaxBytes = 64 << 10
 )
@@ -23,16 +27,23 @@ const (
 type Set struct {
 	// Single lists the single relations, each as "TYPE#RELATION".
 	Single []string `json:"single,omitempty"`
+	// Acyclic lists the single relations that, followed together, lead no object back to itself.
+	Acyclic []string `json:"acyclic,omitempty"`
 	// Never lists the invariants, each as "TYPE: EXPRESSION".
 	Never []string `json:"never,omitempty"`
 }
 
 // IsEmpty reports whether s has no constraints.
-func (s Set) IsEmpty() bool { return len(s.Single)+len(s.Never) == 0 }
+func (s Set) IsEmpty() bool { return len(s.Single)+len(s.Acyclic)+len(s.Never) == 0 }
+
+// Relations returns the single and acyclic relations in the form that the store searches.
+func (s Set) Relations() store.SingleRelations {
+	return store.NewSingleRelations(s.Single, s.Acyclic...)
+}
 
 // Equal reports whether two sets have the same texts in the same order.
 func (s Set) Equal(other Set) bool {
-	return slices.Equal(s.Single, other.Single) && slices.Equal(s.Never, other.Never)
+	return slices.Equal(s.Single, other.Single) && slices.Equal(s.Acyclic, other.Acyclic) && slices.Equal(s.Never, other.Never)
 }
 
 // Includes reports whether s has every constraint of other. Both must be normalized.
@@ -46,8 +57,11 @@ func (s Set) CheckSize() error {
 	if len(s.Never) > MaxInvariants || len(s.Single) > MaxSingle {
 		return fmt.Errorf("there are %d invariants and %d single relations, and the limits are %d and %d", len(s.Never), len(s.Single), MaxInvariants, MaxSingle)
 	}
+	if len(s.Acyclic) > MaxAcyclic {
+		return fmt.Errorf("there are %d acyclic relations, and the limit is %d", len(s.Acyclic), MaxAcyclic)
+	}
 	size := 0
-	for _, text := range slices.Concat(s.Single, s.Never) {
+	for _, text := range slices.Concat(s.Single, s.Acyclic, s.Never) {
 		size += len(text)
 	}
 	if size > MaxBytes {
@@ -60,6 +74,9 @@ func (s Set) CheckSize() error {
 func (s Set) Normalized() (out Set) {
 	for _, text := range s.Single {
 		out.Single = appendNew(out.Single, oneLine(text))
+	}
+	for _, text := range s.Acyclic {
+		out.Acyclic = appendNew(out.Acyclic, oneLine(text))
 	}
 	for _, text := range s.Never {
 		typ, expression, _ := strings.Cut(text, ":")
@@ -113,6 +130,9 @@ func Compare(old, next Set, results []Result) []Result {
 func (s Set) names() (names []string) {
 	for _, text := range s.Single {
 		names = append(names, "single "+text)
+	}
+	for _, text := range s.Acyclic {
+		names = append(names, "acyclic "+text)
 	}
 	for _, text := range s.Never {
 		names = append(names, "never "+text)

@@ -231,7 +231,7 @@ func (s *search) find(r *Reason) (found [][]graph.Override) {
 				switch {
 				case !s.charge(a.Reads, err):
 					// The check has failed, so the set is dropped.
-				case a.Decision != wanted:
+				case a.Decision != wanted, s.isRefused(changes):
 					next = append(next, changes)
 				default:
 					found = append(found, changes)
@@ -245,6 +245,15 @@ func (s *search) find(r *Reason) (found [][]graph.Override) {
 		sets = next
 	}
 	return found
+}
+
+// isRefused reports whether a constraint would refuse a write of the changes.
+func (s *search) isRefused(changes []graph.Override) bool {
+	_, code, err := graph.CheckConstraints(s.ctx, s.view, changes, s.question.Scheduler)
+	if err != nil {
+		s.charge(0, err)
+	}
+	return err != nil || code != store.OK
 }
 
 // containsAny reports whether changes is a superset of one of the sets.

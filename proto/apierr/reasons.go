@@ -192,6 +192,9 @@ const (
 	// SingleRelation has the code FAILED_PRECONDITION. A single relation would get a second tuple,
 	// a userset, a wildcard or an expiry. To move an object, use OPERATION_REPLACE.
 	SingleRelation Reason = "SINGLE_RELATION"
+	// AcyclicRelation has the code FAILED_PRECONDITION. A tuple of an acyclic relation would lead
+	// an object back to itself, or has too many such tuples above it. Choose another subject.
+	AcyclicRelation Reason = "ACYCLIC_RELATION"
 	// RequestIDReused has the code FAILED_PRECONDITION. A different write has used this request ID.
 	// Give each write its own ID.
 	RequestIDReused Reason = "REQUEST_ID_REUSED"

@@ -130,6 +130,8 @@ var sections = []Section{
 			`The new schema does not fit a query of a sync. Change the sync first, or take the relation away from it with "pemba sync release".`},
 		{"SINGLE_RELATION", CodeFailedPrecondition,
 			"A single relation would get a second tuple, a userset, a wildcard or an expiry. To move an object, use OPERATION_REPLACE."},
+		{"ACYCLIC_RELATION", CodeFailedPrecondition,
+			"A tuple of an acyclic relation would lead an object back to itself, or has too many such tuples above it. Choose another subject."},
 		{"REQUEST_ID_REUSED", CodeFailedPrecondition,
 			"A different write has used this request ID. Give each write its own ID."},
 		{"REQUEST_ID_TOO_OLD", CodeFailedPrecondition,

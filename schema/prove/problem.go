@@ -32,6 +32,8 @@ type problem struct {
 	components int
 	// hasNegativeCycle is set if an explored member depends on itself through an exclusion or .all().
 	hasNegativeCycle bool
+	// cyclic lists the relations on the cycles of types that the invariant reaches.
+	cyclic []schema.RelationName
 }
 
 // A member is a relation or permission of one type.
@@ -53,6 +55,8 @@ type edge struct {
 	// tupleset is the left side of the arrow, if the edge belongs to one.
 	tupleset            *member
 	isSubtracted, isAll bool
+	// isUserset is set if the edge follows tuples that name its target as a userset.
+	isUserset bool
 }
 
 func newProblem(b *budget, s *schema.Schema, invariant *schema.Invariant) *problem {
@@ -78,8 +82,9 @@ func newProblem(b *budget, s *schema.Schema, invariant *schema.Invariant) *probl
 		m.Relation, m.isSingle = &narrowed, true
 	}
 
-	e := &explorer{problem: p, budget: b, index: map[*member]int{}, isSubjectType: map[string]bool{}}
+	e := &explorer{problem: p, budget: b, index: map[*member]int{}, isSubjectType: map[string]bool{}, typeEdges: map[typeEdge]bool{}}
 	e.visit(p.member(invariant.Type, goal))
+	p.cyclic = relationsOnCycles(b, e.typeEdges)
 	// The relations after "for" are explored for their subject types, but the proof does not depend on them.
 	hasNegativeCycle := p.hasNegativeCycle
 	for _, r := range invariant.For {
@@ -147,7 +152,7 @@ func (p *problem) appendEdges(b *budget, edges []edge, m *member, e schema.Expr,
 	case *schema.This:
 		for _, t := range m.Types {
 			// A tuple with a plain subject or a wildcard grants that subject itself.
-			add(edge{to: p.member(t.Type, cmp.Or(t.Relation, self))})
+			add(edge{to: p.member(t.Type, cmp.Or(t.Relation, self)), isUserset: t.Relation != ""})
 		}
 	case *schema.Arrow:
 		tupleset := p.member(m.typ, e.Tupleset)
@@ -179,6 +184,7 @@ type explorer struct {
 	index         map[*member]int
 	stack         []*member
 	isSubjectType map[string]bool
+	typeEdges     map[typeEdge]bool
 }
 
 // visit explores m and all that it depends on. It returns the smallest index of a member on the stack that
@@ -199,6 +205,9 @@ func (e *explorer) visit(m *member) int {
 	e.stack = append(e.stack, m)
 	low := e.index[m]
 	for _, next := range e.problem.appendEdges(e.budget, nil, m, m.Expr(), false) {
+		if step, isStep := typeEdgeOf(m, next); isStep {
+			e.typeEdges[step] = true
+		}
 		low = min(low, e.visit(next.to))
 		// A member that is still on the stack belongs to the component of m.
 		if next.to.component == 0 && (next.isSubtracted || next.isAll) {

@@ -40,6 +40,9 @@ type Result struct {
 	Counterexample *Counterexample
 	// Reason says why the verdict is Undecided.
 	Reason string
+	// Cyclic is set if the verdict is ProvedWithoutCycles. It lists the relations on the cycles of types that the
+	// invariant reaches. The invariant holds if they, followed together, lead no object back to itself.
+	Cyclic []schema.RelationName
 }
 
 // A Confirm function asks an evaluator whether the expression of the invariant grants c.Subject on
@@ -117,7 +120,7 @@ func (set settings) prove(pause schema.Pauser, s *schema.Schema, invariant *sche
 	case found != nil:
 		return Result{Verdict: Violated, Counterexample: found}, nil
 	case p.problem.hasNegativeCycle:
-		return Result{Verdict: ProvedWithoutCycles}, nil
+		return Result{Verdict: ProvedWithoutCycles, Cyclic: p.problem.cyclic}, nil
 	case !p.isCut:
 		return Result{Verdict: Proved}, nil
 	}
@@ -134,7 +137,7 @@ func (p *prover) extendToCycles(pause schema.Pauser) (Result, error) {
 	_, isUndecided := errors.AsType[undecidedError](err)
 	switch {
 	case isUndecided:
-		return Result{Verdict: ProvedWithoutCycles}, nil
+		return Result{Verdict: ProvedWithoutCycles, Cyclic: p.problem.cyclic}, nil
 	case err != nil:
 		return Result{}, err
 	case found != nil:

@@ -41,8 +41,8 @@ type Kind struct {
 var All = []Kind{
 	{Tenants, "schema", "the schema in force"},
 	{Tenants, "schema-history/", "an earlier or the current schema, with its author"},
-	{Tenants, "constraints", "the single relations and the invariants of the schema in force"},
-	{Tenants, "single", "the single relations, in the form that Apply searches"},
+	{Tenants, "constraints", "the constraints of the schema in force"},
+	{Tenants, "single", "the single and acyclic relations, in the form that Apply searches"},
 	{Tenants, "metadata", "the metadata of the last write that had any"},
 	{Tenants, "import/", "the progress of an unfinished import"},
 	{Tenants, "restore", "the source from which the tenant was restored"},

@@ -53,6 +53,8 @@ var limitSections = []struct {
 		{"the memory for compiling a schema", "1/{server.schemaMemoryDivisor} of the memory limit", "`--memory-limit`", TooLarge},
 		{"the constraints of a schema",
 			"{graph/constraint.MaxInvariants} invariants, {graph/constraint.MaxSingle} single relations, and {bytes graph/constraint.MaxBytes} in all", fixed, TooLarge},
+		{"acyclic relations", "{graph/constraint.MaxAcyclic}", fixed, TooLarge},
+		{"what acyclic relations lead to", "{store.MaxFollowed} tuples above a new tuple, and {store.MaxFollowedObjects} objects for one write", fixed, AcyclicRelation},
 		{"schemas that a tenant keeps in its history", "{authz.schemaVersions}", fixed, ""},
 		{"nested parentheses, or exclusions in a row", "{schema.maxDepth}", fixed, InvalidSchema},
 		{"relations, subject types and parts of expressions that partials add", "{schema.maxIncluded}", fixed, InvalidSchema},

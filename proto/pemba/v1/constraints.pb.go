@@ -29,7 +29,10 @@ type Constraints struct {
 	Single []string `protobuf:"bytes,1,rep,name=single,proto3" json:"single,omitempty"`
 	// Up to 200 invariants, such as "project: view & organization->banned". The expression grants
 	// nobody on any object of the type, whatever tuples are stored.
-	Never         []string `protobuf:"bytes,2,rep,name=never,proto3" json:"never,omitempty"`
+	Never []string `protobuf:"bytes,2,rep,name=never,proto3" json:"never,omitempty"`
+	// Up to 32 of the single relations, such as "folder#parent". Followed together, they never lead an
+	// object back to itself.
+	Acyclic       []string `protobuf:"bytes,3,rep,name=acyclic,proto3" json:"acyclic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -78,14 +81,22 @@ func (x *Constraints) GetNever() []string {
 	return nil
 }
 
+func (x *Constraints) GetAcyclic() []string {
+	if x != nil {
+		return x.Acyclic
+	}
+	return nil
+}
+
 var File_pemba_v1_constraints_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_constraints_proto_rawDesc = "" +
 	"\n" +
-	"\x1apemba/v1/constraints.proto\x12\bpemba.v1\";\n" +
+	"\x1apemba/v1/constraints.proto\x12\bpemba.v1\"U\n" +
 	"\vConstraints\x12\x16\n" +
 	"\x06single\x18\x01 \x03(\tR\x06single\x12\x14\n" +
-	"\x05never\x18\x02 \x03(\tR\x05neverB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"\x05never\x18\x02 \x03(\tR\x05never\x12\x18\n" +
+	"\aacyclic\x18\x03 \x03(\tR\aacyclicB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_constraints_proto_rawDescOnce sync.Once

@@ -127,6 +127,7 @@ class ConstraintResult(TypedDict):
 class Constraints(TypedDict):
     single: list[str]
     never: list[str]
+    acyclic: list[str]
 
 
 class CreateTenantResponse(TypedDict):

@@ -119,6 +119,7 @@ export interface ConstraintResult {
 export interface Constraints {
   single: string[];
   never: string[];
+  acyclic: string[];
 }
 
 export interface CreateTenantResponse {

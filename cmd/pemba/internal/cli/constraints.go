@@ -23,7 +23,7 @@ func ConstraintsOf(file *validationfile.File) *client.Constraints {
 func DiffRequest(tenant string, file *validationfile.File, consistency *pb.Consistency) *pb.DiffSchemaRequest {
 	request := &pb.DiffSchemaRequest{Tenant: tenant, Schema: file.Schema.Text, Consistency: consistency}
 	if c := ConstraintsOf(file); c != nil {
-		request.Constraints = &pb.Constraints{Single: c.Single, Never: c.Never}
+		request.Constraints = &pb.Constraints{Single: c.Single, Acyclic: c.Acyclic, Never: c.Never}
 	}
 	return request
 }

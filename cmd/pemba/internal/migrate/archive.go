@@ -41,7 +41,7 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 	if err != nil {
 		return Result{}, err
 	}
-	constraints := &pb.Constraints{Single: stored.Single, Never: stored.Never}
+	constraints := &pb.Constraints{Single: stored.Single, Acyclic: stored.Acyclic, Never: stored.Never}
 	r := restore{client: c, reporter: reporter, request: &pb.BeginRestoreRequest{
 		Tenant: newName, Source: archiveID(&archive.Manifest, oldName), Schema: string(schemaText), Tokens: authz.NewestTokens(data, view),
 	}}

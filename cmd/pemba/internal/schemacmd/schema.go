@@ -30,7 +30,7 @@ func newSchemaWriteCommand(env *cli.Env) *cobra.Command {
 of a validation file, an OpenFGA model or a store file; "-" is standard input. A schema with
 "use import" is combined with the files that it imports. No tuples are written.
 
-A validation file also replaces the tenant's constraints (single, never), even with none. Other
+A validation file also replaces the tenant's constraints, even with none. Other
 files keep them. The server refuses a schema for which it cannot prove the constraints. In an
 OpenFGA store, the command can change only the constraints.
 

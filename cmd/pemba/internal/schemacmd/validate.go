@@ -36,7 +36,8 @@ status is then 1. Warnings are printed to standard error.
                    Invariants (never), such as "document: edit - view", must grant nobody
                    whatever tuples are stored. Each is proved, or fails with the tuples of a
                    counterexample, or fails as undecided. The proofs assume that an object has
-                   at most one tuple in each single relation (single).
+                   at most one tuple in each single relation (single), and the
+                   acyclic relations (acyclic) lead no object back to itself.
   a schema         Its syntax, names and types, with the files that it imports.
   store file       YAML in OpenFGA's format (*.fga.yaml): a model, tuples, and tests with check,
                    list_objects and list_users. Failures are printed with their reason.

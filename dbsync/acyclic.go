@@ -1,0 +1,134 @@
+package dbsync
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// isAcyclic reports whether the relation of t is acyclic.
+func (r *rules) isAcyclic(t *tuple.Tuple) bool { return r.single.IsAcyclic(t.Object.Type, t.Relation) }
+
+// keepAcyclic changes the differences, so that no write of them can break an acyclic relation. They must already keep
+// the relations single. It reads the tuples above the missing ones, which the comparison may not cover.
+func (c *Comparison) keepAcyclic(r *rules, reader *rowReader) error {
+	if !r.single.HasAcyclic() {
+		return nil
+	}
+	stored := func(object tuple.Object, relation string) tuple.Object {
+		return reader.stored[tuple.Key{Object: object, Relation: relation}].Object()
+	}
+	h := store.NewHierarchy(r.single, stored)
+	// missing holds indexes into c.Differences.
+	var missing []int
+	var above []tuple.Object
+	for i := range c.Differences {
+		if d := &c.Differences[i]; d.Kind == Missing && r.isAcyclic(&d.Tuple) {
+			missing, above = append(missing, i), append(above, d.Tuple.Subject.Object())
+		}
+	}
+	if err := readAncestors(h, reader, above); err != nil {
+		return err
+	}
+	for i := range c.Differences {
+		if d := &c.Differences[i]; d.Kind == Surplus {
+			h.Delete(d.Tuple)
+		}
+	}
+	c.dropCycles(r, h, missing)
+	c.deferRevocations(store.NewHierarchy(r.single, stored))
+	return nil
+}
+
+// deferRevocations makes each missing tuple wait with the grants if it closes a cycle until they are written. Otherwise
+// its refusal would stop all revocations while grants are held back. h has no changes yet.
+func (c *Comparison) deferRevocations(h *store.Hierarchy) {
+	for i := range c.Differences {
+		if d := &c.Differences[i]; d.Kind == Surplus && d.isRevocation {
+			h.Delete(d.Tuple)
+		}
+	}
+	for i := range c.Differences {
+		d := &c.Differences[i]
+		if d.Kind != Missing || !d.isRevocation {
+			continue
+		}
+		if _, code := h.Follow(d.Tuple); code == store.OK {
+			h.Put(d.Tuple)
+		} else {
+			d.isRevocation = false
+		}
+	}
+}
+
+// readAncestors reads the stored tuples above the objects, one level at a time, as far as Apply would follow them.
+func readAncestors(h *store.Hierarchy, reader *rowReader, objects []tuple.Object) error {
+	isSeen := map[tuple.Object]bool{}
+	for level := 0; level < store.MaxFollowed && len(objects) > 0; level++ {
+		var rows []tuple.Key
+		for _, o := range objects {
+			if !isSeen[o] {
+				isSeen[o] = true
+				for _, relation := range h.Relations(o.Type) {
+					rows = append(rows, tuple.Key{Object: o, Relation: relation})
+				}
+			}
+		}
+		if err := reader.read(rows); err != nil {
+			return err
+		}
+		objects = objects[:0]
+		for _, row := range rows {
+			if subject, exists := reader.stored[row]; exists {
+				objects = append(objects, subject.Object())
+			}
+		}
+	}
+	return nil
+}
+
+// dropCycles turns the missing tuples with the given indexes into bad rows if Apply would refuse them. It orders the
+// others from the top down, so that no cycle exists between two writes either.
+func (c *Comparison) dropCycles(r *rules, h *store.Hierarchy, missing []int) {
+	isBad, heights := map[int]bool{}, map[int]int{}
+	// The first pass finds the row that closes each cycle. The second finds the rows that later ones have
+	// pushed too deep, and the third the final heights.
+	for range 3 {
+		for _, i := range missing {
+			if isBad[i] {
+				continue
+			}
+			t := c.Differences[i].Tuple
+			var code store.Code
+			heights[i], code = h.Follow(t)
+			if code == store.OK {
+				h.Put(t)
+				continue
+			}
+			h.Delete(t)
+			isBad[i] = true
+			problem := "the relation is acyclic, and the row leads its object back to itself"
+			if code == store.CodeTooDeep {
+				problem = fmt.Sprintf("the relation is acyclic, and more than %d tuples lead upwards from the row", store.MaxFollowed)
+			}
+			c.BadRows = append(c.BadRows, BadRow{
+				Shape: t.Shape(), Object: t.Object.ID, Subject: t.Subject.ID, Problem: problem, HoldsBackGrants: !r.onlyGrants(t.Shape()), mayHeal: true,
+			})
+		}
+	}
+	topDown := slices.DeleteFunc(slices.Clone(missing), func(i int) bool { return isBad[i] })
+	slices.SortStableFunc(topDown, func(a, b int) int { return cmp.Compare(heights[a], heights[b]) })
+	kept := make([]Difference, 0, len(c.Differences))
+	for i, d := range c.Differences {
+		switch _, isMissing := heights[i]; {
+		case !isMissing:
+			kept = append(kept, d)
+		case !isBad[i]:
+			kept, topDown = append(kept, c.Differences[topDown[0]]), topDown[1:]
+		}
+	}
+	c.Differences = kept
+}

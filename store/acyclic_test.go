@@ -1,0 +1,147 @@
+package store
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+var (
+	hierarchyRelations = []string{"dir#parent", "dir#home", "disk#mount"}
+	acyclicHierarchy   = NewSingleRelations(append([]string{"dir#copy"}, hierarchyRelations...), hierarchyRelations...)
+)
+
+// declareAcyclic returns the command that makes the hierarchy acyclic, if no tuple since the given revision prevents that.
+func declareAcyclic(since uint64) Command {
+	c := declareSingle(since)
+	c.Records[0].Value = acyclicHierarchy
+	return c
+}
+
+// hasCycle removes the tuples that lead to no other until none goes, and reports whether some remain.
+func hasCycle(tuples map[tuple.Key]bool) bool {
+	left := map[tuple.Key]bool{}
+	for k := range tuples {
+		if k.Relation != "copy" {
+			left[k] = true
+		}
+	}
+	for before := -1; before != len(left); {
+		before = len(left)
+		hasParent := map[tuple.Object]bool{}
+		for k := range left {
+			hasParent[k.Object] = true
+		}
+		for k := range left {
+			if !hasParent[k.Subject.Object()] {
+				delete(left, k)
+			}
+		}
+	}
+	return len(left) > 0
+}
+
+// randomHierarchyWrite returns a write that keeps all relations single, and the tuples after it.
+func randomHierarchyWrite(t *testing.T, r *rand.Rand, before map[tuple.Key]bool) (Command, map[tuple.Key]bool) {
+	c, after := write(t, OpTouch), map[tuple.Key]bool{}
+	for k := range before {
+		after[k] = true
+	}
+	for _, row := range r.Perm(12)[:1+r.IntN(3)] {
+		object := fmt.Sprintf([]string{"dir:%d#parent", "dir:%d#home", "disk:%d#mount", "dir:%d#copy"}[row%4], row/4)
+		u := Update{[]Op{OpDelete, OpReplace, OpTouch}[r.IntN(3)], parse(t, fmt.Sprintf("%s@%s:%d", object, []string{"dir", "disk"}[r.IntN(2)], r.IntN(3)))}
+		c.Updates = append(c.Updates, u)
+		for k := range before {
+			if u.Op == OpDelete || k.Object != u.Tuple.Object || k.Relation != u.Tuple.Relation || k == u.Tuple.Key() {
+				continue
+			}
+			delete(after, k)
+			if u.Op == OpTouch {
+				c.Updates = append(c.Updates, Update{OpDelete, parse(t, k.String())})
+			}
+		}
+		after[u.Tuple.Key()] = true
+		if u.Op == OpDelete {
+			delete(after, u.Tuple.Key())
+		}
+	}
+	r.Shuffle(len(c.Updates), func(i, j int) { c.Updates[i], c.Updates[j] = c.Updates[j], c.Updates[i] })
+	return c, after
+}
+
+func TestAcyclic_RefusesExactlyTheWritesThatLeaveACycle(t *testing.T) {
+	const seed = 7
+	r, s := rand.New(rand.NewPCG(seed, 0)), ready(t)
+	apply(t, s, 2, declareAcyclic(1))
+	stored, refused := map[tuple.Key]bool{}, 0
+	for rev := uint64(3); rev < 1000; rev++ {
+		c, after := randomHierarchyWrite(t, r, stored)
+		want := OK
+		if hasCycle(after) {
+			want = CodeCycle
+			refused++
+		} else {
+			stored = after
+		}
+		index, predicted, _ := harness.Must(s.View("default", 0)).CheckConstraints(c.Updates, func() error { return nil })
+		if got := apply(t, s, rev, c)[0]; got.Code != want || predicted != want || got.Index != index {
+			t.Fatalf("seed %d, %v: got %+v, and predicted %q at %d; want %q", seed, c.Updates, got, predicted, index, want)
+		}
+	}
+	if refused < 50 {
+		t.Errorf("got %d refused writes, want many", refused)
+	}
+}
+
+func TestAcyclic_DeclarationFindsOldAndNewCycles(t *testing.T) {
+	const seed = 8
+	r := rand.New(rand.NewPCG(seed, 0))
+	for range 200 {
+		s, stored := ready(t), map[tuple.Key]bool{}
+		var c Command
+		var code Code
+		for rev := uint64(2); rev < 8; rev++ {
+			c, stored = randomHierarchyWrite(t, r, stored)
+			apply(t, s, rev, c)
+			if rev != 4 {
+				continue
+			}
+			if _, code, _ = harness.Must(s.View("default", 0)).NotAcyclic(acyclicHierarchy, 0, func() error { return nil }); (code == CodeCycle) != hasCycle(stored) {
+				t.Fatalf("seed %d: got %q for %v", seed, code, stored)
+			}
+		}
+		if got := apply(t, s, 8, declareAcyclic(4))[0]; code == OK && (got.Code == CodePrecondition) != hasCycle(stored) {
+			t.Fatalf("seed %d: got %+v for %v", seed, got, stored)
+		}
+	}
+}
+
+func TestAcyclic_FollowsALimitedNumberOfTuples(t *testing.T) {
+	s := ready(t)
+	var chain []string
+	for i := range MaxFollowed {
+		chain = append(chain, fmt.Sprintf("dir:%d#parent@dir:%d", i+1, i))
+	}
+	lowest := chain[MaxFollowed-1]
+	for i, step := range []struct {
+		c    Command
+		want Code
+	}{
+		{declareAcyclic(1), OK},
+		{write(t, OpTouch, chain...), OK},
+		{write(t, OpTouch, fmt.Sprintf("dir:below#parent@dir:%d", MaxFollowed)), CodeTooDeep},
+		{write(t, OpTouch, fmt.Sprintf("dir:0#parent@dir:%d", MaxFollowed-1)), CodeCycle},
+		{write(t, OpTouch, fmt.Sprintf("dir:0#parent@dir:%d", MaxFollowed)), CodeTooDeep},
+		// The chain can grow at its top. Its tuples can still be written again, and deleted.
+		{write(t, OpTouch, "dir:0#parent@dir:top"), OK},
+		{write(t, OpTouch, lowest), OK},
+		{write(t, OpDelete, lowest), OK},
+	} {
+		if got := apply(t, s, uint64(i+2), step.c)[0]; got.Code != step.want {
+			t.Errorf("step %d: got %+v, want %q", i, got, step.want)
+		}
+	}
+}
