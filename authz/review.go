@@ -15,10 +15,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A review is cut short after maxReviewRows rows or maxReviewTime.
+// A review is cut short after maxReviewRows rows or maxReviewTime. One by subject has defaultReviewSubjects, unless it asks for more.
 const (
-	maxReviewRows = 250_000
-	maxReviewTime = 20 * time.Second
+	defaultReviewSubjects = 1000
+	maxReviewSubjects     = 10_000
+	maxReviewRows         = 250_000
+	maxReviewTime         = 20 * time.Second
 )
 
 // Reviews reviews access in a tenant, and offboards its subjects.
@@ -37,13 +39,18 @@ type ReviewRequest struct {
 	All bool
 	// Permission restricts the review to the permissions and relations with this name.
 	Permission string
-	// Limit lowers the number of rows after which the review is cut short. Zero selects maxReviewRows.
+	// BySubject asks for the subjects of one object instead of rows, as a share dialog needs them.
+	BySubject bool
+	// Limit is the number of rows or subjects after which the review is cut short. Zero selects the default.
 	Limit       int
 	Consistency Consistency
 }
 
 // A ReviewRow is a row of a Review.
 type ReviewRow = review.Row
+
+// A ReviewSubject is a subject of a Review.
+type ReviewSubject = review.Subject
 
 // A Review lists access at one view. It is valid only during the call that it is passed to.
 type Review struct {
@@ -97,7 +104,7 @@ func (s Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) 
 
 // reviewQuestion returns the question for r, without its limits. It sets r.AsSubject if the target can only be a subject.
 func (ev *Evaluator) reviewQuestion(r *ReviewRequest) (review.Question, error) {
-	q := review.Question{Scope: review.OfMany, Target: r.Target}
+	q := review.Question{Scope: review.OfMany, Target: r.Target, BySubject: r.BySubject}
 	objectType := ""
 	if !r.All {
 		if err := ev.validateTarget("target", r.Target); err != nil {
@@ -111,6 +118,10 @@ func (ev *Evaluator) reviewQuestion(r *ReviewRequest) (review.Question, error) {
 		if r.Target.IsWildcard() {
 			q.Scope = review.OfMany
 		}
+	}
+	if r.BySubject && q.Scope != review.OfObject {
+		return q, &Error{Reason: apierr.InvalidField, Field: "by_subject", Value: "true", Message: "a review by subject needs one object as its target",
+			Fix: "name an object whose type has relations, or omit by_subject"}
 	}
 	q.Permissions = reviewedPermissions(ev.Schema(), objectType, r.Permission)
 	if r.Permission != "" && len(q.Permissions) == 0 {
@@ -207,6 +218,9 @@ func (ev *Evaluator) limited(ctx context.Context, q review.Question, limit time.
 // review answers q, which is the question for r. ev must have a task.
 func (ev *Evaluator) review(ctx context.Context, tn *Tenant, r ReviewRequest, q review.Question, lease graph.Lease) (*Review, error) {
 	q.MaxRows = min(cmp.Or(r.Limit, maxReviewRows), maxReviewRows)
+	if q.BySubject {
+		q.MaxRows = min(cmp.Or(r.Limit, defaultReviewSubjects), maxReviewSubjects)
+	}
 	result, err := review.Run(ctx, ev.graph, ev.view, ev.limited(ctx, q, maxReviewTime), lease)
 	if err != nil {
 		return nil, questionErrorFor(ctx, err)

@@ -194,8 +194,12 @@ func protoCaveatUse(c *authz.CaveatUse) *pembav1.ExplainStep_CaveatUse {
 func protoReason(e *authz.Explained) *pembav1.Reason {
 	p := &pembav1.Reason{Text: e.Why.String(), MoreAccess: e.Why.HasMore}
 	for _, a := range e.Why.Access {
+		var missing []string
+		for _, m := range a.Missing {
+			missing = append(missing, strings.Join(m.Alternatives(), " or "))
+		}
 		p.Access = append(p.Access, &pembav1.Reason_Access{
-			GrantedBy: protoPaths(e, a.Paths), CancelledBy: protoPaths(e, a.Excluded), Missing: a.Missing, Truncated: a.Truncated,
+			GrantedBy: protoPaths(e, a.Paths), CancelledBy: protoPaths(e, a.Excluded), Missing: missing, Truncated: a.Truncated,
 			Conditional: a.IsConditional,
 		})
 	}

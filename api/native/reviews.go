@@ -29,6 +29,8 @@ func (s *reviewServer) Review(r *pembav1.ReviewRequest, stream grpc.ServerStream
 		return missing("target", "set it to an object or a subject, or set all")
 	case r.GetTarget() != nil && r.GetAll():
 		return invalid("all", "true", "set either target or all")
+	case r.GetBySubject() && r.GetCsv():
+		return invalid("csv", "true", "set either by_subject or csv")
 	}
 	consistency, err := consistencyOf(r.GetConsistency())
 	if err != nil {
@@ -36,7 +38,7 @@ func (s *reviewServer) Review(r *pembav1.ReviewRequest, stream grpc.ServerStream
 	}
 	request := authz.ReviewRequest{
 		Target: subjectOf(r.GetTarget()), AsSubject: r.GetAsSubject(), All: r.GetAll(), Permission: r.GetPermission(),
-		Limit: int(r.GetLimit()), Consistency: consistency,
+		BySubject: r.GetBySubject(), Limit: int(r.GetLimit()), Consistency: consistency,
 	}
 	ctx := stream.Context()
 	out := reviewSender{ctx, stream.Send}
@@ -196,8 +198,24 @@ func (s reviewSender) sendRows(r *authz.Review) error {
 	if err != nil {
 		return err
 	}
+	err = sendParts(s.ctx, len(r.Subjects), func(i int) *pembav1.ReviewSubject { return protoReviewSubject(&r.Subjects[i]) },
+		func(part []*pembav1.ReviewSubject) error { return s.send(&pembav1.ReviewResponse{Subjects: part}) })
+	if err != nil {
+		return err
+	}
 	return sendParts(s.ctx, len(r.Rows), func(i int) *pembav1.ReviewRow { return protoReviewRow(&r.Rows[i]) },
 		func(part []*pembav1.ReviewRow) error { return s.send(&pembav1.ReviewResponse{Rows: part}) })
+}
+
+func protoReviewSubject(s *authz.ReviewSubject) *pembav1.ReviewSubject {
+	out := &pembav1.ReviewSubject{Subject: tuplepb.Subject(s.Subject), Tuples: s.Tuples}
+	for i := range s.Rows {
+		out.Rows = append(out.Rows, protoReviewRow(&s.Rows[i]))
+	}
+	for i := range s.Remaining {
+		out.Remaining = append(out.Remaining, protoReviewRow(&s.Remaining[i]))
+	}
+	return out
 }
 
 func protoReviewRow(r *authz.ReviewRow) *pembav1.ReviewRow {
@@ -210,7 +228,7 @@ func protoReviewRow(r *authz.ReviewRow) *pembav1.ReviewRow {
 		row.Expires = timestamppb.New(tuple.ExpiryTime(expires))
 	}
 	for _, p := range r.Paths {
-		row.Paths = append(row.Paths, &pembav1.ReviewPath{Tuples: p.Tuples, Kind: pembav1.ReviewLine_Kind(p.Kind), Via: p.Via})
+		row.Paths = append(row.Paths, &pembav1.ReviewPath{Tuples: p.Tuples, Kind: pembav1.ReviewLine_Kind(p.Kind), Via: p.Via, Conditional: p.IsConditional})
 	}
 	return row
 }

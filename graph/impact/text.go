@@ -119,7 +119,7 @@ func Naming(isRelation bool, names ...string) string {
 	if len(names) > 1 {
 		kind += "s"
 	}
-	return kind + " " + joinNames(names)
+	return kind + " " + JoinNames(names)
 }
 
 // Summary returns the impact in one line, such as "38 users could view and edit page:home". It is empty if
@@ -165,7 +165,7 @@ func (r *Result) Summary() string {
 			out.WriteString("; " + c.before)
 		}
 		if c.isVerb {
-			out.WriteString(joinNames(names[c]) + c.after)
+			out.WriteString(JoinNames(names[c]) + c.after)
 		} else {
 			out.WriteString(Naming(c.isRelation, names[c]...) + c.after)
 		}
@@ -184,8 +184,8 @@ func (r *Result) warning() string {
 	return strings.Join(parts, "; ")
 }
 
-// joinNames joins names as in "a, b and c". Names beyond maxNames are only counted.
-func joinNames(names []string) string {
+// JoinNames joins names as in "a, b and c". Names beyond maxNames are only counted.
+func JoinNames(names []string) string {
 	if more := len(names) - maxNames; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), more)
 	}

@@ -1,6 +1,7 @@
 package reason
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -18,6 +19,11 @@ type Effects struct {
 	// OtherSubjects and OtherObjects count the subjects and the objects in Impact, apart from those of the
 	// question. A wildcard counts as impact.Everybody. If Impact is incomplete, they are lower bounds.
 	OtherSubjects, OtherObjects int
+
+	// subjects and objects describe all subjects and objects in Impact, as in "user:ann" and "12 objects".
+	subjects, objects string
+	// reach is the number of permissions that the changes can affect according to the schema.
+	reach int
 }
 
 // maxExamples limits the examples for each permission in Effects.Impact.
@@ -61,21 +67,29 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 				// This access is one of the remedy's own tuples.
 				return false
 			}
-			if !isSubject {
-				subjects[a.Subject] = true
-				hasWildcard = hasWildcard || a.Subject.IsWildcard()
-			}
-			if !isObject {
-				objects[a.Object] = true
-			}
+			subjects[a.Subject], objects[a.Object] = true, true
+			hasWildcard = hasWildcard || !isSubject && a.Subject.IsWildcard()
 			return true
 		},
 	})
 	s.charge(result.Reads, err)
+	e.subjects, e.objects, e.reach = describe(subjects, "subjects"), describe(objects, "objects"), len(result.Permissions)
+	delete(subjects, subject)
+	delete(objects, q.Object)
 	e.OtherSubjects, e.OtherObjects = len(subjects), len(objects)
 	if hasWildcard {
-		e.OtherSubjects = impact.Everybody
+		e.OtherSubjects, e.subjects = impact.Everybody, "everybody"
 	}
 	e.Impact.Permissions = slices.DeleteFunc(result.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })
 	return e
+}
+
+// describe returns the only element of a set, or else a text such as "12 objects".
+func describe[T comparable](set map[T]bool, plural string) string {
+	for only := range set {
+		if len(set) == 1 {
+			return fmt.Sprint(only)
+		}
+	}
+	return graph.Thousands(len(set)) + " " + plural
 }

@@ -12,6 +12,11 @@ import (
 // finder collects near misses from the steps of an explanation. Their paths are the grants of those steps.
 type finder struct {
 	root *graph.Step
+	// graph and subject are those of the question. Only find needs them.
+	graph   *graph.Graph
+	subject tuple.Subject
+	// lacks holds the results of lackOf.
+	lacks map[*graph.Step]lack
 	// explained maps each relation or permission to the step that explains it in full. firstMention builds it.
 	explained map[name]*graph.Step
 	// assumed maps each tuple that this explanation assumes to grant access to its original step.
@@ -22,8 +27,39 @@ type finder struct {
 	excluded []Access
 	// partial collects near misses that satisfy only some operands of an intersection.
 	partial []Access
+	// unreached is what the subject lacks for the first intersection on the question's object of which it satisfies no operand.
+	unreached []Missing
 	// isPartial is set if the explanation leaves out tuples.
 	isPartial bool
+}
+
+// findMisses returns a finder with the near misses of e, which explains a denial.
+func findMisses(g *graph.Graph, e *graph.Explanation, assumed map[tuple.Key]*graph.Step) *finder {
+	f := &finder{root: e.Root, graph: g, subject: e.Subjects[0], assumed: assumed}
+	if f.subject.Relation == tuple.Plain {
+		f.subject.Relation = ""
+	}
+	f.find(e.Root, e.Object, nil)
+	return f
+}
+
+// nearest returns up to maxMisses near misses. Those that concern the subject itself come first, and then the shortest.
+func (f *finder) nearest() []Access {
+	misses := f.excluded
+	if !slices.ContainsFunc(misses, Access.isPersonal) {
+		misses = append(misses, f.partial...)
+	}
+	rank := func(a Access) []int {
+		if a.isPersonal() {
+			return []int{0, a.length()}
+		}
+		return []int{1, a.length()}
+	}
+	slices.SortStableFunc(misses, func(a, b Access) int { return slices.Compare(rank(a), rank(b)) })
+	if len(f.unreached) > 0 && !slices.ContainsFunc(misses, Access.isPersonal) {
+		misses = append(misses, Access{Missing: f.unreached})
+	}
+	return misses[:min(len(misses), maxMisses)]
 }
 
 // name is a relation or permission of an object.
@@ -111,11 +147,11 @@ func (f *finder) original(s *graph.Step) *graph.Step {
 	return s
 }
 
-// find collects the near misses below s, which is denied. objectName names the object that s belongs
-// to. The slice above holds the tuples that lead from the question's object to s.
-func (f *finder) find(s *graph.Step, objectName string, above []*graph.Step) {
+// find collects the near misses below s, which is denied and belongs to object. The slice above holds the
+// tuples that lead from the question's object to s.
+func (f *finder) find(s *graph.Step, object tuple.Object, above []*graph.Step) {
 	if s.Relation != "" {
-		objectName = s.Object.String()
+		object = s.Object
 	}
 	switch s.Kind {
 	case graph.StepTuple:
@@ -124,6 +160,7 @@ func (f *finder) find(s *graph.Step, objectName string, above []*graph.Step) {
 			return
 		}
 		above = append(slices.Clip(above), f.original(s))
+		object = s.Tuple.Subject.Object()
 	case graph.StepExclusion:
 		if s.Children[0].Grant != nil {
 			var a Access
@@ -134,54 +171,97 @@ func (f *finder) find(s *graph.Step, objectName string, above []*graph.Step) {
 			}
 			f.excluded = append(f.excluded, a)
 		} else {
-			f.find(s.Children[0], objectName, above)
+			f.find(s.Children[0], object, above)
 		}
 		return
 	case graph.StepIntersection, graph.StepAll:
-		f.findPartial(s, objectName, above)
+		f.findPartial(s, object, above)
+		return
 	}
 	for _, c := range s.Children {
-		// A skipped step hides tuples if it is not explained elsewhere, and either stands for omitted
-		// tuples or was evaluated as denied.
-		isOmitted := c.Kind == graph.StepSkipped && f.firstMention(c) == c
-		if isOmitted && (c.Text == "" || c.Outcome == graph.OutcomeDenied) {
-			f.isPartial = true
-		}
-		if c.Outcome == graph.OutcomeDenied {
-			f.find(c, objectName, above)
-		}
+		f.findInChild(c, object, above)
 	}
 }
 
-// findPartial records the intersection s as a near miss if the subject satisfies some of its operands but not all.
-func (f *finder) findPartial(s *graph.Step, objectName string, above []*graph.Step) {
+// findInChild is like find for a step of any outcome.
+func (f *finder) findInChild(c *graph.Step, object tuple.Object, above []*graph.Step) {
+	// A skipped step hides tuples if it is not explained elsewhere, and either stands for omitted
+	// tuples or was evaluated as denied.
+	isOmitted := c.Kind == graph.StepSkipped && f.firstMention(c) == c
+	if isOmitted && (c.Text == "" || c.Outcome == graph.OutcomeDenied) {
+		f.isPartial = true
+	}
+	if c.Outcome == graph.OutcomeDenied {
+		f.find(c, object, above)
+	}
+}
+
+// findPartial collects the near misses of the intersection s. The subject nearly satisfies s if it has some operands
+// but not all. A near miss inside an operand says more precisely what is missing, and takes the place of s.
+func (f *finder) findPartial(s *graph.Step, object tuple.Object, above []*graph.Step) {
 	var a Access
-	for _, c := range s.Children {
+	lacks := make([]lack, len(s.Children))
+	for i, c := range s.Children {
 		switch {
 		case c.Grant != nil:
 			f.add(&a, c.Grant, above)
 		case c.Outcome > graph.OutcomeDenied && len(c.Children) > 0 && c.Children[0].Grant != nil:
 			// This is a tuple of .all().
 			f.add(&a, c.Children[0].Grant, append(slices.Clip(above), f.original(c)))
-		case c.Kind == graph.StepTuple && len(c.Children) > 0:
-			a.Missing = append(a.Missing, nameOf(c.Children[0], objectName))
-		case c.Kind == graph.StepTuple:
-			a.Missing = append(a.Missing, c.Tuple.Key().String())
-		case c.Text != "" || c.Relation != "":
-			a.Missing = append(a.Missing, nameOf(c, objectName))
+		case c.Kind == graph.StepTuple && len(c.Children) == 0:
+			// This tuple of .all() leads nowhere, so it needs another subject.
+			lacks[i].tuples = []Missing{{Object: c.Tuple.Object, Relations: []string{c.Tuple.Relation}, Subject: c.Tuple.Subject}}
+		default:
+			lacks[i] = f.lackOf(c, object)
+		}
+		// If no tuple can be named, as when the explanation was cut short, the operand itself is missing.
+		if len(lacks[i].tuples) == 0 && c.Outcome <= graph.OutcomeDenied && c.Kind == graph.StepSkipped && c.Relation != "" {
+			lacks[i].tuples = []Missing{{Object: c.Object, Relations: []string{c.Relation}}}
+		}
+		a.Missing = appendMissing(a.Missing, lacks[i].tuples)
+	}
+	firstExcluded, firstPartial := len(f.excluded), len(f.partial)
+	for i, c := range s.Children {
+		first := len(f.partial)
+		f.findInChild(c, object, above)
+		for j := 0; j < len(lacks) && first < len(f.partial); j++ {
+			for k := first; k < len(f.partial) && j != i; k++ {
+				f.partial[k].Missing = appendMissing(f.partial[k].Missing, lacks[j].tuples)
+			}
 		}
 	}
-	if (len(a.Paths) > 0 || a.Truncated) && len(a.Missing) > 0 {
+	if !isNear(a, lacks, len(above)) {
+		// What only wildcards satisfy below s is the same for everybody, and brings the subject no closer.
+		isImpersonal := func(a Access) bool { return !a.isPersonal() }
+		f.excluded = append(f.excluded[:firstExcluded], slices.DeleteFunc(f.excluded[firstExcluded:], isImpersonal)...)
+		f.partial = append(f.partial[:firstPartial], slices.DeleteFunc(f.partial[firstPartial:], isImpersonal)...)
+		if len(above) == 0 && f.unreached == nil && slices.ContainsFunc(a.Missing, Missing.isPersonal) {
+			f.unreached = a.Missing
+		}
+		return
+	}
+	if len(a.Missing) > 0 && !slices.ContainsFunc(f.partial[firstPartial:], Access.isPersonal) {
 		f.partial = append(f.partial, a)
 	}
 }
 
-// nameOf names a step as "type:id#relation", or as "type:id#(expression)" if it is part of an expression.
-func nameOf(s *graph.Step, objectName string) string {
-	if s.Relation != "" {
-		return s.Object.String() + "#" + s.Relation
+// isNear reports whether the operands of an intersection that a satisfies bring the subject near to it. lacks is what the
+// other operands lack, and distance counts the tuples between the question's object and the intersection.
+//
+// A wildcard alone does not: everybody has the switch of "holder & role->can_edit", in the bindings of all other people.
+// It counts only on the question's own object, or if it is what grants access and a switch further away is off, as
+// in "link & project->share_links".
+func isNear(a Access, lacks []lack, distance int) bool {
+	switch {
+	case a.isPersonal():
+		return true
+	case len(a.Paths) == 0:
+		return false
+	case slices.ContainsFunc(a.Missing, Missing.isPersonal):
+		return distance == 0
 	}
-	return objectName + "#(" + s.Text + ")"
+	wildcardDistance := len(a.Paths[0]) - 1 - distance
+	return !slices.ContainsFunc(lacks, func(l lack) bool { return len(l.tuples) > 0 && l.distance < wildcardDistance })
 }
 
 const (
@@ -208,7 +288,7 @@ func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, 
 			continue
 		}
 		a, err := g.Check(ctx, v, withOverrides(q, []graph.Override{graph.Assume(t.Key())}))
-		if err != nil && !isQuestionError(err) {
+		if err != nil && !IsQuestionError(err) {
 			return err
 		}
 		reads -= a.Reads + perQuestion
@@ -244,7 +324,7 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 		}
 		e, err := g.Explain(ctx, v, withOverrides(q, tuples))
 		switch {
-		case err != nil && isQuestionError(err):
+		case err != nil && IsQuestionError(err):
 			return nil
 		case err != nil:
 			return err
@@ -252,8 +332,7 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 			f.excluded = append(f.excluded, accessOf(e, assumed))
 			return nil
 		}
-		last = &finder{root: e.Root, assumed: assumed}
-		last.find(e.Root, q.Object.String(), nil)
+		last = findMisses(g, e, assumed)
 		f.excluded, f.partial = last.excluded, last.partial
 	}
 	return nil

@@ -83,7 +83,7 @@ func withoutPaths(q *graph.Question, ways []Access) *graph.Question {
 
 // unlessQuestionError returns err, or nil if err concerns only one question.
 func unlessQuestionError(err error) error {
-	if isQuestionError(err) {
+	if IsQuestionError(err) {
 		return nil
 	}
 	return err

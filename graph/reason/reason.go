@@ -5,7 +5,6 @@
 package reason
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -21,7 +20,8 @@ type Reason struct {
 
 	// Access says how the subject has access. If the subject is denied, it holds the nearest misses
 	// instead: paths that fail only because of an exclusion, an expired tuple, a false caveat or a missing
-	// operand of an intersection. It is empty if no path leads from the subject to the object.
+	// operand of an intersection. If no path begins with a tuple of the subject, a last element without paths
+	// may say what an intersection needs.
 	Access []Access
 	// HasMore is set by FindAllAccess if the subject may have access in further ways. Otherwise, deleting
 	// the tuples on the paths ends the access.
@@ -48,8 +48,8 @@ type Access struct {
 	Paths []Path
 	// Excluded holds the paths that put the subject on the right side of an exclusion.
 	Excluded []Path
-	// Missing names the permissions that the subject would need in addition, as "type:id#permission".
-	Missing []string
+	// Missing holds the tuples that the subject would need in addition.
+	Missing []Missing
 	// IsConditional is set if the subject has this access only if a caveat with missing context allows it.
 	IsConditional bool
 	// Truncated is set if paths or parts of them are left out.
@@ -80,17 +80,11 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Questio
 	}
 
 	// The subject is denied, so look for near misses and keep the shortest.
-	misses := &finder{root: e.Root}
-	misses.find(e.Root, q.Object.String(), nil)
+	misses := findMisses(g, e, nil)
 	if err := misses.assume(ctx, g, v, q); err != nil {
 		return &Reason{Explanation: &graph.Explanation{}}, err
 	}
-	r.Access = misses.excluded
-	if len(r.Access) == 0 {
-		r.Access = misses.partial
-	}
-	slices.SortStableFunc(r.Access, func(a, b Access) int { return cmp.Compare(a.length(), b.length()) })
-	r.Access = r.Access[:min(len(r.Access), maxMisses)]
+	r.Access = misses.nearest()
 	return r, nil
 }
 
@@ -145,14 +139,22 @@ func (r *Reason) LimitContexts() {
 	limit(r.Root, r.Root.Children)
 }
 
-// isQuestionError reports whether err concerns only one question, such as an exceeded limit or a failed caveat. Any
+// IsQuestionError reports whether err concerns only one question, such as an exceeded limit or a failed caveat. Any
 // other error comes from the context or the scheduler, and must end all further work.
-func isQuestionError(err error) bool {
+func IsQuestionError(err error) bool {
 	return errors.As(err, new(*graph.LimitError)) || errors.As(err, new(*graph.CaveatError)) || errors.As(err, new(*graph.NegativeCycleError))
 }
 
+// StartsAtWildcard reports whether the first tuple of p has a wildcard as its subject.
+func (p Path) StartsAtWildcard() bool { return len(p) > 0 && p[0].Tuple.Subject.IsWildcard() }
+
+// isPersonal reports whether a may depend on who the subject is, and not only on wildcards.
+func (a Access) isPersonal() bool {
+	return a.Truncated || slices.ContainsFunc(slices.Concat(a.Paths, a.Excluded), func(p Path) bool { return !p.StartsAtWildcard() })
+}
+
 // length returns the number of tuples of a.
-func (a *Access) length() int {
+func (a Access) length() int {
 	n := 0
 	for _, p := range slices.Concat(a.Paths, a.Excluded) {
 		n += len(p)

@@ -3,6 +3,7 @@ package reason
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math"
 	"slices"
 	"strings"
@@ -71,8 +72,7 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	for i := 0; i < len(found) && s.err == nil; i++ {
 		s.withShare(min(len(found)-i, 3), func() { r.Remedies = append(r.Remedies, Remedy{found[i], s.effects(found[i])}) })
 	}
-	removesAccess := r.Decision == graph.Allowed
-	slices.SortStableFunc(r.Remedies, func(a, b Remedy) int { return slices.Compare(s.harm(a, removesAccess), s.harm(b, removesAccess)) })
+	s.sortByHarm(r.Remedies, r.Decision == graph.Allowed)
 	r.Remedies = r.Remedies[:min(len(r.Remedies), maxRemedies)]
 	if s.err != nil {
 		r.Remedies = nil
@@ -80,24 +80,39 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	return s.err
 }
 
-// harm returns the key by which remedies are sorted: their effect on other subjects, and then on other objects.
-// To remove access, the subject's own tuples come before any other change that affects equally many subjects,
-// because such a change also affects whoever joins a group later.
-func (s *search) harm(m Remedy, removesAccess bool) []int {
-	subjects, objects := m.OtherSubjects, m.OtherObjects
-	isOwn := s.allNameSubject(m.Changes...)
-	if !m.Impact.IsComplete() {
-		objects = math.MaxInt
-		// The subject's own tuples rarely concern anybody else, so they count as harmless until that is seen.
-		if subjects > 0 || !isOwn {
-			subjects = math.MaxInt
+// sortByHarm sorts remedies by their effect on other subjects, and then on other objects. To remove access, the subject's own
+// tuples come before any other change that affects equally many subjects, because such a change also affects whoever
+// joins a group later.
+//
+// The counts of incomplete effects say only how far the comparison got. So a remedy is narrower than those only if it affects
+// fewer objects than each of them. For all wider remedies, the schema decides: a relation that feeds fewer permissions comes first.
+func (s *search) sortByHarm(remedies []Remedy, removesAccess bool) {
+	wide := math.MaxInt
+	for _, m := range remedies {
+		if !m.Impact.IsComplete() {
+			wide = min(wide, max(m.OtherObjects, 1))
 		}
 	}
-	changesGroup := 0
-	if removesAccess && !isOwn {
-		changesGroup = 1
+	harm := func(m Remedy) []int {
+		subjects, objects, size := m.OtherSubjects, m.OtherObjects, m.size()
+		isOwn := s.allNameSubject(m.Changes...)
+		// The subject's own tuples rarely concern anybody else, so they count as harmless until that is seen.
+		if !m.Impact.IsComplete() && (subjects > 0 || !isOwn) {
+			subjects = math.MaxInt
+		}
+		if !m.Impact.IsComplete() || objects >= wide {
+			objects, size = wide, 0
+			if isOwn {
+				size = m.reach
+			}
+		}
+		changesGroup := 0
+		if removesAccess && !isOwn {
+			changesGroup = 1
+		}
+		return []int{subjects, changesGroup, objects, size, len(m.Changes)}
 	}
-	return []int{subjects, changesGroup, objects, m.size(), len(m.Changes)}
+	slices.SortStableFunc(remedies, func(a, b Remedy) int { return slices.Compare(harm(a), harm(b)) })
 }
 
 // findOwn returns deletions that deny an allowed subject, of tuples that name the subject or, where that is not
@@ -187,7 +202,7 @@ func (s *search) withShare(shares int, f func()) {
 // charge accounts for a question and reports whether it has an answer.
 func (s *search) charge(reads int, err error) bool {
 	s.budget -= reads + perQuestion
-	if err != nil && !isQuestionError(err) {
+	if err != nil && !IsQuestionError(err) {
 		s.budget, s.err = 0, err
 	}
 	return err == nil
@@ -292,6 +307,7 @@ func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 	}
 	c := candidates{search: s, finder: &finder{root: e.Root}}
 	if r.Decision != graph.Allowed {
+		c.switchOn(r.Access)
 		c.toAllow(e.Root)
 		return c.tuples
 	}
@@ -325,6 +341,17 @@ func (c *candidates) hide(paths [][]*graph.Step) {
 		for _, s := range p {
 			if k := s.Tuple.Key(); !s.Contextual {
 				c.add(graph.Hide(k))
+			}
+		}
+	}
+}
+
+// switchOn adds the wildcards that near misses lack, such as the switch of the subject's role.
+func (c *candidates) switchOn(misses []Access) {
+	for _, a := range misses {
+		for _, m := range a.Missing {
+			if m.Subject.IsWildcard() {
+				c.grant(tuple.Tuple{Object: m.Object, Relation: m.Relations[0], Subject: m.Subject})
 			}
 		}
 	}
@@ -376,10 +403,10 @@ func (c *candidates) grant(t tuple.Tuple) {
 	if t.Expires != 0 {
 		t.Expires = soon
 	}
-	if c.graph.CheckTuple(t) != nil {
+	if c.search.graph.CheckTuple(t) != nil {
 		t.Expires = soon
 	}
-	if c.graph.CheckTuple(t) == nil && t.Validate() == nil {
+	if c.search.graph.CheckTuple(t) == nil && t.Validate() == nil {
 		c.add(graph.Override{Tuple: t, Effect: graph.EffectWrite})
 	}
 }

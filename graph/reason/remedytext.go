@@ -2,18 +2,24 @@ package reason
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/impact"
 )
 
 // maxShown is the number of remedies in the text of a reason.
 const maxShown = 3
 
-// maxAligned is the length of the longest remedy that has its effects on the same line.
-const maxAligned = 80
+// lineWidth is the width of a line of remedies. Only tuples with long IDs exceed it.
+const lineWidth = 100
 
-// remedies adds the first remedies with their effects.
+// effectsIndent precedes the effects of a remedy if they have a line of their own.
+const effectsIndent = "      "
+
+// remedies adds the first remedies, each on one or two lines.
 func (t *text) remedies(r *Reason) {
 	if len(r.Remedies) == 0 {
 		if r.Truncated {
@@ -27,20 +33,28 @@ func (t *text) remedies(r *Reason) {
 		t.add("to allow it")
 	}
 	shown := r.Remedies[:min(len(r.Remedies), maxShown)]
-	width := 0
+	changesWidth, effectsWidth := 0, 0
 	for i := range shown {
-		if n := len(shown[i].String()); n <= maxAligned {
-			width = max(width, n)
-		}
+		changesWidth, effectsWidth = max(changesWidth, len(shown[i].brief())), max(effectsWidth, len(shown[i].Text()))
 	}
 	for i := range shown {
-		changes := shown[i].String()
-		if len(changes) > maxAligned {
-			t.add("  %s", changes)
-			changes = ""
+		if line := fmt.Sprintf("  %-*s    ", changesWidth, shown[i].brief()); len(line)+effectsWidth <= lineWidth {
+			t.add("%s%s", line, shown[i].Text())
+		} else {
+			t.add("  %s", shown[i].brief())
+			t.add("%s%s", effectsIndent, shown[i].Text())
 		}
-		t.add("  %-*s    %s", width, changes, shown[i].Text())
 	}
+}
+
+// brief is like String, but only counts the last changes of a remedy that deletes many of the subject's own tuples.
+func (m *Remedy) brief() string {
+	text := m.String()
+	for n := len(m.Changes) - 1; len(m.Changes) > maxTuples && n > 0 && len(text) > lineWidth-2; n-- {
+		first := Remedy{Changes: m.Changes[:n]}
+		text = fmt.Sprintf("%s and %d more that begin a path", first.String(), len(m.Changes)-n)
+	}
+	return text
 }
 
 // String returns the changes, as in "delete page:salaries#restricted@user:*".
@@ -55,5 +69,40 @@ func (m *Remedy) String() string {
 	return strings.Join(parts, ", ")
 }
 
-// Text returns a summary of the effects in one line.
-func (e *Effects) Text() string { return cmp.Or(e.Impact.Summary(), "no other effect") }
+// Text returns a summary of the effects that fits into a line.
+func (e *Effects) Text() string {
+	const width = lineWidth - len(effectsIndent)
+	text := cmp.Or(e.Impact.Summary(), "no other effect")
+	if len(text) <= width {
+		return text
+	}
+	var names []string
+	var gains, losses bool
+	for _, p := range e.Impact.Permissions {
+		if len(p.Gained.Sample)+len(p.Lost.Sample)+len(p.Uncertain.Sample) > 0 && !slices.Contains(names, p.Name) {
+			names = append(names, p.Name)
+		}
+		gains = gains || len(p.Gained.Sample)+len(p.Uncertain.Sample) > 0
+		losses = losses || len(p.Lost.Sample)+len(p.Uncertain.Sample) > 0
+	}
+	verb := "gain or lose"
+	if !losses {
+		verb = "gain"
+	} else if !gains {
+		verb = "lose"
+	}
+	before, after := e.subjects+" would "+verb+" ", " on "+e.objects
+	if !e.Impact.IsComplete() {
+		before, after = "warning: not all effects are known; somebody would "+verb+" ", ""
+	}
+	for shown := len(names); shown > 0; shown-- {
+		listed := slices.Clone(names[:shown])
+		if more := len(names) - shown; more > 0 {
+			listed = append(listed, fmt.Sprintf("%d more", more))
+		}
+		if text = before + impact.JoinNames(listed) + after; len(text) <= width {
+			break
+		}
+	}
+	return text
+}

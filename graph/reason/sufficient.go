@@ -38,7 +38,7 @@ func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Questi
 	asked := *q
 	asked.Contextual, asked.Overrides = nil, graph.Writes(tuples...)
 	a, err := alone.Check(ctx, v, &asked)
-	if err != nil && !isQuestionError(err) {
+	if err != nil && !IsQuestionError(err) {
 		return nil, false, err
 	}
 	return tuples, err == nil && a.Decision == r.Decision && slices.Equal(a.Missing, r.Missing), nil

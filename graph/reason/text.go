@@ -32,19 +32,24 @@ func (r *Reason) String() string {
 	case r.Decision == graph.Denied:
 		label = "reached by"
 	}
-	for i := range r.Access {
-		if i > 0 && r.Decision != graph.Denied {
-			label = "also by"
-		}
-		out.access(label, &r.Access[i])
-	}
+	isReached := slices.ContainsFunc(r.Access, func(a Access) bool { return len(a.Paths) > 0 || a.Truncated })
 	switch {
-	case r.Err != "" || r.Decision != graph.Denied || len(r.Access) > 0:
-		// The lines above already give the reason.
+	case r.Err != "" || r.Decision != graph.Denied || isReached:
+		// The paths give the reason.
 	case r.Root.Kind == graph.StepSkipped && r.Root.Outcome == graph.OutcomeDenied:
 		out.add("  the schema never gives this to %s", kindOf(r.Subjects[0]))
 	default:
 		out.add("  no path leads from %s to %s#%s", r.subjects(), r.Object, r.Permission)
+	}
+	for i := range r.Access {
+		if i > 0 && r.Decision != graph.Denied {
+			label = "also by"
+		}
+		if a := &r.Access[i]; i > 0 && len(a.Paths) == 0 && !a.Truncated && len(a.Missing) > 0 {
+			out.missing("or missing", a.Missing)
+		} else {
+			out.access(label, a)
+		}
 	}
 	if r.HasMore {
 		out.labelled("note", "there may be more paths")
@@ -123,8 +128,14 @@ func (t *text) access(label string, a *Access) {
 			t.labelled("cancelled by", p.String())
 		}
 	}
-	for _, m := range a.Missing {
-		t.labelled("missing", m)
+	t.missing("missing", a.Missing)
+}
+
+// missing adds a line for each of the tuples that are needed together. The first line gets the given label.
+func (t *text) missing(label string, tuples []Missing) {
+	for _, m := range tuples {
+		t.labelled(label, m.String())
+		label = "and missing"
 	}
 }
 

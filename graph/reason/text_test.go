@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -56,5 +57,26 @@ func TestReason_ShowsAllPathsBeforeTheWritersOfTheirTuples(t *testing.T) {
 		if len(got) != 19 || !strings.HasPrefix(got[i], line) {
 			t.Errorf("got this text, want 18 lines, of which line %d begins with %q:\n%s", i+1, line, r)
 		}
+	}
+}
+
+// The comparison of the widest remedy has got least far, because it has the most permissions to compare.
+func TestSortByHarm_LetsTheSchemaDecideAmongIncompleteEffects(t *testing.T) {
+	ann := tuple.Subject{Type: "user", ID: "ann"}
+	remedy := func(relation string, objects, reach int, isComplete bool) Remedy {
+		result := impact.Result{Permissions: []impact.Permission{{IsComplete: isComplete}}}
+		return Remedy{graph.Writes(tuple.Tuple{Relation: relation, Subject: ann}), Effects{Impact: result, OtherObjects: objects, reach: reach}}
+	}
+	remedies := []Remedy{
+		remedy("member", 900, 12, false), remedy("editor", 20_000, 5, true), remedy("guest", 8000, 3, false), remedy("author", 0, 20, true),
+	}
+	s := &search{question: &graph.Question{Subjects: []tuple.Subject{ann}}}
+	s.sortByHarm(remedies, false)
+	var got []string
+	for _, m := range remedies {
+		got = append(got, m.Changes[0].Relation)
+	}
+	if want := "author guest editor member"; strings.Join(got, " ") != want {
+		t.Errorf("got the order %v, want %s", got, want)
 	}
 }

@@ -42,6 +42,8 @@ type Question struct {
 	SubjectType string
 	// Permissions lists the permissions to review. For an object, they must belong to its type.
 	Permissions []Permission
+	// BySubject asks for Review.Subjects instead of Review.Rows, and MaxRows then limits the subjects. It needs OfObject.
+	BySubject bool
 	// MaxRows and Time cut the review short. Both must be positive.
 	MaxRows int
 	Time    time.Duration
@@ -61,7 +63,9 @@ type Review struct {
 	Scope Scope
 	// Rows are in the order of Question.Permissions, and then sorted by object and subject.
 	Rows []Row
-	// Tuples holds each tuple on the paths of the rows once.
+	// Subjects is set instead of Rows by Question.BySubject. The subjects with tuples on the object come first.
+	Subjects []Subject
+	// Tuples holds each tuple that the rows and the subjects refer to once.
 	Tuples []tuple.Tuple
 	// Incomplete says why rows are missing or have no decision. It is empty if the review is complete.
 	Incomplete string
@@ -88,7 +92,7 @@ type Row struct {
 // A Path is one way in which a subject has access.
 type Path struct {
 	// Tuples holds indexes into Review.Tuples, from the subject to the object. For an intersection, it holds the
-	// tuples of one operand after the other. It is empty if the subject is the object itself.
+	// tuples of one operand after the other, and those that begin with a wildcard last. It is empty if the subject is the object itself.
 	Tuples []uint32
 	Kind   Kind
 	// Via describes the path in a few words, such as "through group:eng" or "directly as viewer".
@@ -118,6 +122,14 @@ const (
 
 func (p *Path) bytes() int { return pathBytes + len(p.Via) + 8*len(p.Tuples) }
 
+func (r *Row) bytes() int {
+	size := rowBytes + len(r.Subject.ID) + len(r.Object.ID) + len(r.Note)
+	for i := range r.Paths {
+		size += r.Paths[i].bytes()
+	}
+	return size
+}
+
 // unnamedID is the ID of a subject that no tuple names.
 var unnamedID = rand.Text()
 
@@ -133,22 +145,26 @@ func Run(ctx context.Context, g *graph.Graph, v store.View, q *Question, lease g
 	}
 	limited, cancel := context.WithTimeout(ctx, q.Time)
 	defer cancel()
-	for _, p := range q.Permissions {
-		first := len(b.out.Rows)
-		err := b.addPermission(limited, p)
+	// where and noun complete the sentence about a review that was cut short.
+	where, noun := "", "row"
+	var err error
+	if q.BySubject {
+		noun, err = "subject", b.addSubjects(limited)
+	}
+	for i := 0; i < len(q.Permissions) && !q.BySubject && err == nil; i++ {
+		p, first := q.Permissions[i], len(b.out.Rows)
+		where, err = " in "+p.Type+"#"+p.Name, b.addPermission(limited, p)
 		if err := sortWithPauses(ctx, b, b.out.Rows[first:], compareRows); err != nil {
 			return nil, err
 		}
-		switch {
-		case errors.Is(err, errFull):
-			b.out.Incomplete = fmt.Sprintf("it stopped in %s#%s at the limit of %s", p.Type, p.Name, count(q.MaxRows, "row"))
-			return &b.out, nil
-		case err != nil && limited.Err() != nil && ctx.Err() == nil:
-			b.out.Incomplete = fmt.Sprintf("it stopped in %s#%s at the time limit, after %s", p.Type, p.Name, count(len(b.out.Rows), "row"))
-			return &b.out, nil
-		case err != nil:
-			return nil, err
-		}
+	}
+	switch {
+	case errors.Is(err, errFull):
+		b.out.Incomplete = fmt.Sprintf("it stopped%s at the limit of %s", where, count(q.MaxRows, noun))
+	case err != nil && limited.Err() != nil && ctx.Err() == nil:
+		b.out.Incomplete = fmt.Sprintf("it stopped%s at the time limit, after %s", where, count(len(b.out.Rows)+len(b.out.Subjects), noun))
+	case err != nil:
+		return nil, err
 	}
 	return &b.out, nil
 }
@@ -245,7 +261,7 @@ func (b *builder) addAllPaths(ctx context.Context, rows []Row) (n int, err error
 			err = b.copyPaths(row, firstRows[class])
 		default:
 			firstRows[class] = row
-			err = b.addPaths(ctx, row)
+			err = b.addPaths(ctx, row, b.checkOf(row.Subject, row.Permission, row.Object))
 		}
 		if err != nil {
 			return i, err
@@ -306,12 +322,18 @@ func (b *builder) addRow(row Row) error {
 	if len(b.out.Rows) == b.MaxRows {
 		return errFull
 	}
+	err := b.completeRow(&row)
+	b.out.Rows = append(b.out.Rows, row)
+	return err
+}
+
+// completeRow marks a new row, and accounts for its memory and its failure.
+func (b *builder) completeRow(row *Row) error {
 	if row.Outcome == graph.OutcomeFailed {
 		b.out.Incomplete = cmp.Or(b.out.Incomplete, "some checks failed, so their rows have no decision")
 	}
 	row.IsOnlySubtracted = b.graph.Dependencies().IsOnlySubtracted(row.Object.Type, row.Permission)
-	b.out.Rows = append(b.out.Rows, row)
-	return b.grow(rowBytes + len(row.Subject.ID) + len(row.Object.ID) + len(row.Note))
+	return b.grow(row.bytes())
 }
 
 // checkOf returns the question for one access. In place of a wildcard, it asks about a subject that no tuple names.
@@ -325,9 +347,9 @@ func (b *builder) checkOf(subject tuple.Subject, permission string, object tuple
 	}
 }
 
-// addPaths finds the paths of a row that has access.
-func (b *builder) addPaths(ctx context.Context, row *Row) error {
-	grants, err := reason.FindGrants(ctx, b.graph, b.view, b.checkOf(row.Subject, row.Permission, row.Object), reason.MaxGrants)
+// addPaths finds the paths of a row that has access. q is the question of the row.
+func (b *builder) addPaths(ctx context.Context, row *Row, q *graph.Question) error {
+	grants, err := reason.FindGrants(ctx, b.graph, b.view, q, reason.MaxGrants)
 	if errors.As(err, new(*graph.LimitError)) {
 		// The list has decided the row, so only its paths are unknown.
 		row.HasMorePaths = true
@@ -340,7 +362,11 @@ func (b *builder) addPaths(ctx context.Context, row *Row) error {
 	size := 0
 	for _, a := range grants.Access {
 		p := Path{IsConditional: a.IsConditional || row.Outcome == graph.OutcomeConditional}
+		a.Paths = withWildcardsLast(a.Paths)
 		p.Kind, p.Via = describe(a.Paths)
+		if p.Kind == KindWildcard && b.deniesStrangers(ctx, *q) {
+			p.Kind, p.Via = KindIndirect, "as an exception from a ban of "+row.Subject.Type+":*"
+		}
 		for _, step := range slices.Concat(a.Paths...) {
 			p.Tuples = append(p.Tuples, b.indexOf(step.Tuple))
 			if expires := step.Tuple.Expires; expires != 0 && (p.Expires == 0 || expires < p.Expires) {
@@ -351,6 +377,13 @@ func (b *builder) addPaths(ctx context.Context, row *Row) error {
 		size += p.bytes()
 	}
 	return b.grow(size)
+}
+
+// deniesStrangers reports whether q is known to be denied for a subject that no tuple names.
+func (b *builder) deniesStrangers(ctx context.Context, q graph.Question) bool {
+	q.Subjects = []tuple.Subject{{Type: q.Subjects[0].Type, ID: unnamedID}}
+	a, err := b.graph.Check(ctx, b.view, &q)
+	return err == nil && a.Decision == graph.Denied
 }
 
 // indexOf returns the index of t in the tuples of the review, and adds t if it is new.

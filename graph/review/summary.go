@@ -18,7 +18,7 @@ type Kind uint8
 const (
 	// KindUnknown is for rows whose check has failed or whose paths are not known.
 	KindUnknown Kind = iota + 1
-	// KindWildcard is for paths that begin with a wildcard.
+	// KindWildcard is for access through a wildcard that a subject has even if no tuple names it.
 	KindWildcard
 	// KindException is for subjects that are denied in spite of a wildcard.
 	KindException
@@ -28,12 +28,16 @@ const (
 	KindIndirect
 )
 
-// describe returns the kind and the short description of paths that are needed together.
+// describe returns the kind and the short description of paths that are needed together. Those that begin with a
+// wildcard must come last. Beside a path that names the subject, such a path is only a switch, as in "holder & role->can_edit".
 func describe(paths []reason.Path) (Kind, string) {
 	kind := KindIndirect
 	var phrases []string
 	for _, p := range paths {
 		k, phrase := describeOne(p)
+		if k == KindWildcard && !paths[0].StartsAtWildcard() {
+			k, phrase = KindIndirect, "with "+p[0].Tuple.Relation+" of "+p[0].Tuple.Object.String()
+		}
 		kind = min(kind, k)
 		if !slices.Contains(phrases, phrase) {
 			phrases = append(phrases, phrase)
@@ -42,12 +46,25 @@ func describe(paths []reason.Path) (Kind, string) {
 	return kind, strings.Join(phrases, " and ")
 }
 
+// withWildcardsLast returns the paths with those that name the subject first.
+func withWildcardsLast(paths []reason.Path) []reason.Path {
+	var named, wildcards []reason.Path
+	for _, p := range paths {
+		if p.StartsAtWildcard() {
+			wildcards = append(wildcards, p)
+		} else {
+			named = append(named, p)
+		}
+	}
+	return append(named, wildcards...)
+}
+
 // describeOne names the group that is closest to the object, because that group was given the access.
 func describeOne(p reason.Path) (Kind, string) {
 	switch {
 	case len(p) == 0:
 		return KindDirect, "as the object itself"
-	case p[0].Tuple.Subject.IsWildcard():
+	case p.StartsAtWildcard():
 		return KindWildcard, "through " + p[0].Tuple.Subject.String()
 	case len(p) == 1:
 		return KindDirect, "directly as " + p[0].Tuple.Relation

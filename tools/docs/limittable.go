@@ -76,6 +76,7 @@ var limitSections = []struct {
 		{"time for caveats", "{graph.maxCaveatTime} in a check, {graph.defaultListCaveatTime} in a list", fixed, TimeLimit},
 		{"nodes in the tree of an expansion", "{authz.MaxExpandNodes}; the native API's default is {graph.defaultNodes}",
 			"the field `max_nodes`", NodesLimit},
+		{"subjects in a review by subject, which beyond this is incomplete", "{authz.defaultReviewSubjects}, on request up to {authz.maxReviewSubjects}", fixed, ""},
 		{"a review, which beyond this is incomplete", "{authz.maxReviewRows} rows and {authz.maxReviewTime}", fixed, ""},
 		{"tuples of a subject that is offboarded", "{authz.maxOffboardedTuples}", fixed, TooMany},
 		{"search for the permissions that lose their last holder, which beyond this is incomplete", "{authz.maxOrphanTime}", fixed, ""},

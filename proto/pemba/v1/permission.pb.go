@@ -2519,7 +2519,7 @@ type Reason struct {
 	//
 	// If the decision is denied, they are up to three near misses, the nearest first: access that an
 	// exclusion cancels, that depends on an expired tuple or a false caveat, or that lacks a side of
-	// an intersection. If there is none, no path leads from the subject to the object.
+	// an intersection. If none has granted_by, no path leads from the subject to the object.
 	Access []*Reason_Access `protobuf:"bytes,2,rep,name=access,proto3" json:"access,omitempty"`
 	// True if a subject that is not denied may have access in further ways. Otherwise, deleting the
 	// tuples in granted_by ends the access.
@@ -3348,7 +3348,8 @@ type Reason_Access struct {
 	GrantedBy []*Reason_Path `protobuf:"bytes,1,rep,name=granted_by,json=grantedBy,proto3" json:"granted_by,omitempty"`
 	// Paths that put the subject on the subtracted side of an exclusion.
 	CancelledBy []*Reason_Path `protobuf:"bytes,2,rep,name=cancelled_by,json=cancelledBy,proto3" json:"cancelled_by,omitempty"`
-	// What else the subject needs, as object#permission.
+	// The tuples that the subject needs in addition, such as "role:reviewer#can_edit@user:*". Alternatives
+	// on one object are joined by " or ". Where no subject can be named, there is only object#relation.
 	Missing []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
 	// True if some paths are omitted or incomplete.
 	Truncated bool `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`

@@ -87,7 +87,8 @@ const (
 	ReviewLine_KIND_UNSPECIFIED ReviewLine_Kind = 0
 	// The check has failed, or the paths are not known.
 	ReviewLine_KIND_UNKNOWN ReviewLine_Kind = 1
-	// The path begins with a wildcard.
+	// A wildcard gives the access, also to a subject that no tuple names. A wildcard that is only
+	// a switch, as in "holder & role->can_edit", does not count.
 	ReviewLine_KIND_WILDCARD ReviewLine_Kind = 2
 	// The subjects are denied in spite of a wildcard.
 	ReviewLine_KIND_EXCEPTION ReviewLine_Kind = 3
@@ -141,7 +142,7 @@ func (x ReviewLine_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReviewLine_Kind.Descriptor instead.
 func (ReviewLine_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{2, 0}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{3, 0}
 }
 
 // ReviewRequest selects what to review.
@@ -160,14 +161,17 @@ type ReviewRequest struct {
 	Permission string `protobuf:"bytes,4,opt,name=permission,proto3" json:"permission,omitempty"`
 	// Selects the revision to read. The default is any.
 	Consistency *Consistency `protobuf:"bytes,5,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Stop after this number of rows. The default and maximum is 250,000.
+	// Stop after this number of rows. The default and maximum is 250,000. With by_subject, it counts
+	// subjects: the default is 1,000, and the maximum is 10,000.
 	Limit uint32 `protobuf:"varint,6,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Look up who wrote the tuples, if the caller has the scope "audit".
 	Authors bool `protobuf:"varint,7,opt,name=authors,proto3" json:"authors,omitempty"`
 	// Return a CSV file instead of tuples and rows.
 	Csv bool `protobuf:"varint,8,opt,name=csv,proto3" json:"csv,omitempty"`
 	// Review the whole tenant. The target must then be absent.
-	All           bool `protobuf:"varint,9,opt,name=all,proto3" json:"all,omitempty"`
+	All bool `protobuf:"varint,9,opt,name=all,proto3" json:"all,omitempty"`
+	// Return subjects instead of a summary and rows. The target must be one object, and csv must not be set.
+	BySubject     bool `protobuf:"varint,10,opt,name=by_subject,json=bySubject,proto3" json:"by_subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -265,6 +269,13 @@ func (x *ReviewRequest) GetAll() bool {
 	return false
 }
 
+func (x *ReviewRequest) GetBySubject() bool {
+	if x != nil {
+		return x.BySubject
+	}
+	return false
+}
+
 // ReviewResponse is a review, or one part of it.
 type ReviewResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -283,13 +294,16 @@ type ReviewResponse struct {
 	Summary []*ReviewLine `protobuf:"bytes,6,rep,name=summary,proto3" json:"summary,omitempty"`
 	// Says in words for which tuples the authors are known.
 	Authors string `protobuf:"bytes,7,opt,name=authors,proto3" json:"authors,omitempty"`
-	// The tuples on the paths of the rows.
+	// The tuples that the rows and the subjects refer to. They are sent before those.
 	Tuples []*ReviewTuple `protobuf:"bytes,8,rep,name=tuples,proto3" json:"tuples,omitempty"`
 	// A subject that has no row has the decision of its type's wildcard, or is denied if that has no
 	// row either.
 	Rows []*ReviewRow `protobuf:"bytes,9,rep,name=rows,proto3" json:"rows,omitempty"`
 	// Consecutive parts of the CSV file.
-	Csv           [][]byte `protobuf:"bytes,10,rep,name=csv,proto3" json:"csv,omitempty"`
+	Csv [][]byte `protobuf:"bytes,10,rep,name=csv,proto3" json:"csv,omitempty"`
+	// The answer to by_subject. First come the subjects that have a tuple on the object, even if it gives them
+	// nothing, and then all others with access. Each entry is complete, even if the review is not.
+	Subjects      []*ReviewSubject `protobuf:"bytes,11,rep,name=subjects,proto3" json:"subjects,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -394,6 +408,87 @@ func (x *ReviewResponse) GetCsv() [][]byte {
 	return nil
 }
 
+func (x *ReviewResponse) GetSubjects() []*ReviewSubject {
+	if x != nil {
+		return x.Subjects
+	}
+	return nil
+}
+
+// ReviewSubject is one entry of a share dialog.
+type ReviewSubject struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A single subject, a wildcard, or a userset that has a tuple on the object. A wildcard stands for the
+	// subjects that have no entry.
+	Subject *Subject `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The subject's tuples on the object, as indexes into the tuples of the whole review. Expired ones are left out.
+	Tuples []uint32 `protobuf:"varint,2,rep,packed,name=tuples,proto3" json:"tuples,omitempty"`
+	// One row for each permission that is not denied. A row may be conditional or have failed.
+	Rows []*ReviewRow `protobuf:"bytes,3,rep,name=rows,proto3" json:"rows,omitempty"`
+	// The rows that the subject would have if those tuples were deleted. Their paths say from where.
+	Remaining     []*ReviewRow `protobuf:"bytes,4,rep,name=remaining,proto3" json:"remaining,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReviewSubject) Reset() {
+	*x = ReviewSubject{}
+	mi := &file_pemba_v1_review_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReviewSubject) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReviewSubject) ProtoMessage() {}
+
+func (x *ReviewSubject) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_review_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReviewSubject.ProtoReflect.Descriptor instead.
+func (*ReviewSubject) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReviewSubject) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
+func (x *ReviewSubject) GetTuples() []uint32 {
+	if x != nil {
+		return x.Tuples
+	}
+	return nil
+}
+
+func (x *ReviewSubject) GetRows() []*ReviewRow {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *ReviewSubject) GetRemaining() []*ReviewRow {
+	if x != nil {
+		return x.Remaining
+	}
+	return nil
+}
+
 // ReviewLine counts the rows of one permission that have paths with the same description.
 type ReviewLine struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -421,7 +516,7 @@ type ReviewLine struct {
 
 func (x *ReviewLine) Reset() {
 	*x = ReviewLine{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[2]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -433,7 +528,7 @@ func (x *ReviewLine) String() string {
 func (*ReviewLine) ProtoMessage() {}
 
 func (x *ReviewLine) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[2]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -446,7 +541,7 @@ func (x *ReviewLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewLine.ProtoReflect.Descriptor instead.
 func (*ReviewLine) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{2}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReviewLine) GetPermission() string {
@@ -529,7 +624,7 @@ type ReviewTuple struct {
 
 func (x *ReviewTuple) Reset() {
 	*x = ReviewTuple{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -541,7 +636,7 @@ func (x *ReviewTuple) String() string {
 func (*ReviewTuple) ProtoMessage() {}
 
 func (x *ReviewTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -554,7 +649,7 @@ func (x *ReviewTuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewTuple.ProtoReflect.Descriptor instead.
 func (*ReviewTuple) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{3}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReviewTuple) GetTuple() *Tuple {
@@ -613,7 +708,7 @@ type ReviewRow struct {
 
 func (x *ReviewRow) Reset() {
 	*x = ReviewRow{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -625,7 +720,7 @@ func (x *ReviewRow) String() string {
 func (*ReviewRow) ProtoMessage() {}
 
 func (x *ReviewRow) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -638,7 +733,7 @@ func (x *ReviewRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewRow.ProtoReflect.Descriptor instead.
 func (*ReviewRow) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{4}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReviewRow) GetSubject() *Subject {
@@ -708,19 +803,21 @@ func (x *ReviewRow) GetOnlySubtracted() bool {
 type ReviewPath struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Indexes into the tuples of the whole review, from the subject to the object. For an intersection,
-	// the tuples of one operand follow those of another.
+	// the tuples of one operand follow those of another, and those that begin with a wildcard come last.
 	Tuples []uint32 `protobuf:"varint,1,rep,packed,name=tuples,proto3" json:"tuples,omitempty"`
 	// One of wildcard, direct and indirect.
 	Kind ReviewLine_Kind `protobuf:"varint,2,opt,name=kind,proto3,enum=pemba.v1.ReviewLine_Kind" json:"kind,omitempty"`
 	// The path in a few words, such as "through group:eng" or "directly as viewer".
-	Via           string `protobuf:"bytes,3,opt,name=via,proto3" json:"via,omitempty"`
+	Via string `protobuf:"bytes,3,opt,name=via,proto3" json:"via,omitempty"`
+	// The path depends on a caveat.
+	Conditional   bool `protobuf:"varint,4,opt,name=conditional,proto3" json:"conditional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReviewPath) Reset() {
 	*x = ReviewPath{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -732,7 +829,7 @@ func (x *ReviewPath) String() string {
 func (*ReviewPath) ProtoMessage() {}
 
 func (x *ReviewPath) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -745,7 +842,7 @@ func (x *ReviewPath) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewPath.ProtoReflect.Descriptor instead.
 func (*ReviewPath) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{5}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReviewPath) GetTuples() []uint32 {
@@ -769,6 +866,13 @@ func (x *ReviewPath) GetVia() string {
 	return ""
 }
 
+func (x *ReviewPath) GetConditional() bool {
+	if x != nil {
+		return x.Conditional
+	}
+	return false
+}
+
 // PreviewOffboardingRequest names the subject to offboard.
 type PreviewOffboardingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -782,7 +886,7 @@ type PreviewOffboardingRequest struct {
 
 func (x *PreviewOffboardingRequest) Reset() {
 	*x = PreviewOffboardingRequest{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +898,7 @@ func (x *PreviewOffboardingRequest) String() string {
 func (*PreviewOffboardingRequest) ProtoMessage() {}
 
 func (x *PreviewOffboardingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +911,7 @@ func (x *PreviewOffboardingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewOffboardingRequest.ProtoReflect.Descriptor instead.
 func (*PreviewOffboardingRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{6}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PreviewOffboardingRequest) GetTenant() string {
@@ -835,7 +939,7 @@ type PreviewOffboardingResponse struct {
 
 func (x *PreviewOffboardingResponse) Reset() {
 	*x = PreviewOffboardingResponse{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -847,7 +951,7 @@ func (x *PreviewOffboardingResponse) String() string {
 func (*PreviewOffboardingResponse) ProtoMessage() {}
 
 func (x *PreviewOffboardingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -860,7 +964,7 @@ func (x *PreviewOffboardingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreviewOffboardingResponse.ProtoReflect.Descriptor instead.
 func (*PreviewOffboardingResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PreviewOffboardingResponse) GetOffboarding() *Offboarding {
@@ -885,7 +989,7 @@ type OffboardRequest struct {
 
 func (x *OffboardRequest) Reset() {
 	*x = OffboardRequest{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -897,7 +1001,7 @@ func (x *OffboardRequest) String() string {
 func (*OffboardRequest) ProtoMessage() {}
 
 func (x *OffboardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -910,7 +1014,7 @@ func (x *OffboardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffboardRequest.ProtoReflect.Descriptor instead.
 func (*OffboardRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *OffboardRequest) GetTenant() string {
@@ -945,7 +1049,7 @@ type OffboardResponse struct {
 
 func (x *OffboardResponse) Reset() {
 	*x = OffboardResponse{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -957,7 +1061,7 @@ func (x *OffboardResponse) String() string {
 func (*OffboardResponse) ProtoMessage() {}
 
 func (x *OffboardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -970,7 +1074,7 @@ func (x *OffboardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffboardResponse.ProtoReflect.Descriptor instead.
 func (*OffboardResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OffboardResponse) GetOffboarding() *Offboarding {
@@ -1004,7 +1108,7 @@ type Offboarding struct {
 
 func (x *Offboarding) Reset() {
 	*x = Offboarding{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1120,7 @@ func (x *Offboarding) String() string {
 func (*Offboarding) ProtoMessage() {}
 
 func (x *Offboarding) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1133,7 @@ func (x *Offboarding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Offboarding.ProtoReflect.Descriptor instead.
 func (*Offboarding) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Offboarding) GetPlan() string {
@@ -1099,7 +1203,7 @@ type Orphan struct {
 
 func (x *Orphan) Reset() {
 	*x = Orphan{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1215,7 @@ func (x *Orphan) String() string {
 func (*Orphan) ProtoMessage() {}
 
 func (x *Orphan) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1228,7 @@ func (x *Orphan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Orphan.ProtoReflect.Descriptor instead.
 func (*Orphan) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Orphan) GetObject() *Object {
@@ -1168,7 +1272,7 @@ type KeptTuple struct {
 
 func (x *KeptTuple) Reset() {
 	*x = KeptTuple{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1284,7 @@ func (x *KeptTuple) String() string {
 func (*KeptTuple) ProtoMessage() {}
 
 func (x *KeptTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_review_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1297,7 @@ func (x *KeptTuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptTuple.ProtoReflect.Descriptor instead.
 func (*KeptTuple) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KeptTuple) GetTuple() *Tuple {
@@ -1214,7 +1318,7 @@ var File_pemba_v1_review_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/review_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\x9e\x02\n" +
+	"\x1dpemba/v1/review_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\xbd\x02\n" +
 	"\rReviewRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12)\n" +
 	"\x06target\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\x06target\x12\x1d\n" +
@@ -1227,7 +1331,10 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\x05limit\x18\x06 \x01(\rR\x05limit\x12\x18\n" +
 	"\aauthors\x18\a \x01(\bR\aauthors\x12\x10\n" +
 	"\x03csv\x18\b \x01(\bR\x03csv\x12\x10\n" +
-	"\x03all\x18\t \x01(\bR\x03all\"\xe0\x03\n" +
+	"\x03all\x18\t \x01(\bR\x03all\x12\x1d\n" +
+	"\n" +
+	"by_subject\x18\n" +
+	" \x01(\bR\tbySubject\"\x95\x04\n" +
 	"\x0eReviewResponse\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x01 \x01(\tR\n" +
@@ -1241,13 +1348,19 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\x06tuples\x18\b \x03(\v2\x15.pemba.v1.ReviewTupleR\x06tuples\x12'\n" +
 	"\x04rows\x18\t \x03(\v2\x13.pemba.v1.ReviewRowR\x04rows\x12\x10\n" +
 	"\x03csv\x18\n" +
-	" \x03(\fR\x03csv\"S\n" +
+	" \x03(\fR\x03csv\x123\n" +
+	"\bsubjects\x18\v \x03(\v2\x17.pemba.v1.ReviewSubjectR\bsubjects\"S\n" +
 	"\x05Scope\x12\x15\n" +
 	"\x11SCOPE_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fSCOPE_OBJECT\x10\x01\x12\x11\n" +
 	"\rSCOPE_SUBJECT\x10\x02\x12\x0e\n" +
 	"\n" +
-	"SCOPE_MANY\x10\x03\"\xaa\x03\n" +
+	"SCOPE_MANY\x10\x03\"\xb0\x01\n" +
+	"\rReviewSubject\x12+\n" +
+	"\asubject\x18\x01 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12\x16\n" +
+	"\x06tuples\x18\x02 \x03(\rR\x06tuples\x12'\n" +
+	"\x04rows\x18\x03 \x03(\v2\x13.pemba.v1.ReviewRowR\x04rows\x121\n" +
+	"\tremaining\x18\x04 \x03(\v2\x13.pemba.v1.ReviewRowR\tremaining\"\xaa\x03\n" +
 	"\n" +
 	"ReviewLine\x12\x1e\n" +
 	"\n" +
@@ -1286,12 +1399,13 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\n" +
 	"more_paths\x18\a \x01(\bR\tmorePaths\x124\n" +
 	"\aexpires\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\x12'\n" +
-	"\x0fonly_subtracted\x18\t \x01(\bR\x0eonlySubtracted\"e\n" +
+	"\x0fonly_subtracted\x18\t \x01(\bR\x0eonlySubtracted\"\x87\x01\n" +
 	"\n" +
 	"ReviewPath\x12\x16\n" +
 	"\x06tuples\x18\x01 \x03(\rR\x06tuples\x12-\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x19.pemba.v1.ReviewLine.KindR\x04kind\x12\x10\n" +
-	"\x03via\x18\x03 \x01(\tR\x03via\"`\n" +
+	"\x03via\x18\x03 \x01(\tR\x03via\x12 \n" +
+	"\vconditional\x18\x04 \x01(\bR\vconditional\"`\n" +
 	"\x19PreviewOffboardingRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12+\n" +
 	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\"U\n" +
@@ -1341,68 +1455,73 @@ func file_pemba_v1_review_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_review_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_review_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_pemba_v1_review_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_pemba_v1_review_service_proto_goTypes = []any{
 	(ReviewResponse_Scope)(0),          // 0: pemba.v1.ReviewResponse.Scope
 	(ReviewLine_Kind)(0),               // 1: pemba.v1.ReviewLine.Kind
 	(*ReviewRequest)(nil),              // 2: pemba.v1.ReviewRequest
 	(*ReviewResponse)(nil),             // 3: pemba.v1.ReviewResponse
-	(*ReviewLine)(nil),                 // 4: pemba.v1.ReviewLine
-	(*ReviewTuple)(nil),                // 5: pemba.v1.ReviewTuple
-	(*ReviewRow)(nil),                  // 6: pemba.v1.ReviewRow
-	(*ReviewPath)(nil),                 // 7: pemba.v1.ReviewPath
-	(*PreviewOffboardingRequest)(nil),  // 8: pemba.v1.PreviewOffboardingRequest
-	(*PreviewOffboardingResponse)(nil), // 9: pemba.v1.PreviewOffboardingResponse
-	(*OffboardRequest)(nil),            // 10: pemba.v1.OffboardRequest
-	(*OffboardResponse)(nil),           // 11: pemba.v1.OffboardResponse
-	(*Offboarding)(nil),                // 12: pemba.v1.Offboarding
-	(*Orphan)(nil),                     // 13: pemba.v1.Orphan
-	(*KeptTuple)(nil),                  // 14: pemba.v1.KeptTuple
-	(*Subject)(nil),                    // 15: pemba.v1.Subject
-	(*Consistency)(nil),                // 16: pemba.v1.Consistency
-	(*timestamppb.Timestamp)(nil),      // 17: google.protobuf.Timestamp
-	(*Tuple)(nil),                      // 18: pemba.v1.Tuple
-	(*Object)(nil),                     // 19: pemba.v1.Object
-	(Decision)(0),                      // 20: pemba.v1.Decision
+	(*ReviewSubject)(nil),              // 4: pemba.v1.ReviewSubject
+	(*ReviewLine)(nil),                 // 5: pemba.v1.ReviewLine
+	(*ReviewTuple)(nil),                // 6: pemba.v1.ReviewTuple
+	(*ReviewRow)(nil),                  // 7: pemba.v1.ReviewRow
+	(*ReviewPath)(nil),                 // 8: pemba.v1.ReviewPath
+	(*PreviewOffboardingRequest)(nil),  // 9: pemba.v1.PreviewOffboardingRequest
+	(*PreviewOffboardingResponse)(nil), // 10: pemba.v1.PreviewOffboardingResponse
+	(*OffboardRequest)(nil),            // 11: pemba.v1.OffboardRequest
+	(*OffboardResponse)(nil),           // 12: pemba.v1.OffboardResponse
+	(*Offboarding)(nil),                // 13: pemba.v1.Offboarding
+	(*Orphan)(nil),                     // 14: pemba.v1.Orphan
+	(*KeptTuple)(nil),                  // 15: pemba.v1.KeptTuple
+	(*Subject)(nil),                    // 16: pemba.v1.Subject
+	(*Consistency)(nil),                // 17: pemba.v1.Consistency
+	(*timestamppb.Timestamp)(nil),      // 18: google.protobuf.Timestamp
+	(*Tuple)(nil),                      // 19: pemba.v1.Tuple
+	(*Object)(nil),                     // 20: pemba.v1.Object
+	(Decision)(0),                      // 21: pemba.v1.Decision
 }
 var file_pemba_v1_review_service_proto_depIdxs = []int32{
-	15, // 0: pemba.v1.ReviewRequest.target:type_name -> pemba.v1.Subject
-	16, // 1: pemba.v1.ReviewRequest.consistency:type_name -> pemba.v1.Consistency
+	16, // 0: pemba.v1.ReviewRequest.target:type_name -> pemba.v1.Subject
+	17, // 1: pemba.v1.ReviewRequest.consistency:type_name -> pemba.v1.Consistency
 	0,  // 2: pemba.v1.ReviewResponse.scope:type_name -> pemba.v1.ReviewResponse.Scope
-	17, // 3: pemba.v1.ReviewResponse.decision_time:type_name -> google.protobuf.Timestamp
-	4,  // 4: pemba.v1.ReviewResponse.summary:type_name -> pemba.v1.ReviewLine
-	5,  // 5: pemba.v1.ReviewResponse.tuples:type_name -> pemba.v1.ReviewTuple
-	6,  // 6: pemba.v1.ReviewResponse.rows:type_name -> pemba.v1.ReviewRow
-	1,  // 7: pemba.v1.ReviewLine.kind:type_name -> pemba.v1.ReviewLine.Kind
-	18, // 8: pemba.v1.ReviewTuple.tuple:type_name -> pemba.v1.Tuple
-	17, // 9: pemba.v1.ReviewTuple.write_time:type_name -> google.protobuf.Timestamp
-	15, // 10: pemba.v1.ReviewRow.subject:type_name -> pemba.v1.Subject
-	19, // 11: pemba.v1.ReviewRow.object:type_name -> pemba.v1.Object
-	20, // 12: pemba.v1.ReviewRow.decision:type_name -> pemba.v1.Decision
-	7,  // 13: pemba.v1.ReviewRow.paths:type_name -> pemba.v1.ReviewPath
-	17, // 14: pemba.v1.ReviewRow.expires:type_name -> google.protobuf.Timestamp
-	1,  // 15: pemba.v1.ReviewPath.kind:type_name -> pemba.v1.ReviewLine.Kind
-	15, // 16: pemba.v1.PreviewOffboardingRequest.subject:type_name -> pemba.v1.Subject
-	12, // 17: pemba.v1.PreviewOffboardingResponse.offboarding:type_name -> pemba.v1.Offboarding
-	15, // 18: pemba.v1.OffboardRequest.subject:type_name -> pemba.v1.Subject
-	12, // 19: pemba.v1.OffboardResponse.offboarding:type_name -> pemba.v1.Offboarding
-	18, // 20: pemba.v1.Offboarding.deleted:type_name -> pemba.v1.Tuple
-	14, // 21: pemba.v1.Offboarding.kept:type_name -> pemba.v1.KeptTuple
-	13, // 22: pemba.v1.Offboarding.orphans:type_name -> pemba.v1.Orphan
-	3,  // 23: pemba.v1.Offboarding.remaining:type_name -> pemba.v1.ReviewResponse
-	19, // 24: pemba.v1.Orphan.object:type_name -> pemba.v1.Object
-	18, // 25: pemba.v1.KeptTuple.tuple:type_name -> pemba.v1.Tuple
-	2,  // 26: pemba.v1.ReviewService.Review:input_type -> pemba.v1.ReviewRequest
-	8,  // 27: pemba.v1.ReviewService.PreviewOffboarding:input_type -> pemba.v1.PreviewOffboardingRequest
-	10, // 28: pemba.v1.ReviewService.Offboard:input_type -> pemba.v1.OffboardRequest
-	3,  // 29: pemba.v1.ReviewService.Review:output_type -> pemba.v1.ReviewResponse
-	9,  // 30: pemba.v1.ReviewService.PreviewOffboarding:output_type -> pemba.v1.PreviewOffboardingResponse
-	11, // 31: pemba.v1.ReviewService.Offboard:output_type -> pemba.v1.OffboardResponse
-	29, // [29:32] is the sub-list for method output_type
-	26, // [26:29] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	18, // 3: pemba.v1.ReviewResponse.decision_time:type_name -> google.protobuf.Timestamp
+	5,  // 4: pemba.v1.ReviewResponse.summary:type_name -> pemba.v1.ReviewLine
+	6,  // 5: pemba.v1.ReviewResponse.tuples:type_name -> pemba.v1.ReviewTuple
+	7,  // 6: pemba.v1.ReviewResponse.rows:type_name -> pemba.v1.ReviewRow
+	4,  // 7: pemba.v1.ReviewResponse.subjects:type_name -> pemba.v1.ReviewSubject
+	16, // 8: pemba.v1.ReviewSubject.subject:type_name -> pemba.v1.Subject
+	7,  // 9: pemba.v1.ReviewSubject.rows:type_name -> pemba.v1.ReviewRow
+	7,  // 10: pemba.v1.ReviewSubject.remaining:type_name -> pemba.v1.ReviewRow
+	1,  // 11: pemba.v1.ReviewLine.kind:type_name -> pemba.v1.ReviewLine.Kind
+	19, // 12: pemba.v1.ReviewTuple.tuple:type_name -> pemba.v1.Tuple
+	18, // 13: pemba.v1.ReviewTuple.write_time:type_name -> google.protobuf.Timestamp
+	16, // 14: pemba.v1.ReviewRow.subject:type_name -> pemba.v1.Subject
+	20, // 15: pemba.v1.ReviewRow.object:type_name -> pemba.v1.Object
+	21, // 16: pemba.v1.ReviewRow.decision:type_name -> pemba.v1.Decision
+	8,  // 17: pemba.v1.ReviewRow.paths:type_name -> pemba.v1.ReviewPath
+	18, // 18: pemba.v1.ReviewRow.expires:type_name -> google.protobuf.Timestamp
+	1,  // 19: pemba.v1.ReviewPath.kind:type_name -> pemba.v1.ReviewLine.Kind
+	16, // 20: pemba.v1.PreviewOffboardingRequest.subject:type_name -> pemba.v1.Subject
+	13, // 21: pemba.v1.PreviewOffboardingResponse.offboarding:type_name -> pemba.v1.Offboarding
+	16, // 22: pemba.v1.OffboardRequest.subject:type_name -> pemba.v1.Subject
+	13, // 23: pemba.v1.OffboardResponse.offboarding:type_name -> pemba.v1.Offboarding
+	19, // 24: pemba.v1.Offboarding.deleted:type_name -> pemba.v1.Tuple
+	15, // 25: pemba.v1.Offboarding.kept:type_name -> pemba.v1.KeptTuple
+	14, // 26: pemba.v1.Offboarding.orphans:type_name -> pemba.v1.Orphan
+	3,  // 27: pemba.v1.Offboarding.remaining:type_name -> pemba.v1.ReviewResponse
+	20, // 28: pemba.v1.Orphan.object:type_name -> pemba.v1.Object
+	19, // 29: pemba.v1.KeptTuple.tuple:type_name -> pemba.v1.Tuple
+	2,  // 30: pemba.v1.ReviewService.Review:input_type -> pemba.v1.ReviewRequest
+	9,  // 31: pemba.v1.ReviewService.PreviewOffboarding:input_type -> pemba.v1.PreviewOffboardingRequest
+	11, // 32: pemba.v1.ReviewService.Offboard:input_type -> pemba.v1.OffboardRequest
+	3,  // 33: pemba.v1.ReviewService.Review:output_type -> pemba.v1.ReviewResponse
+	10, // 34: pemba.v1.ReviewService.PreviewOffboarding:output_type -> pemba.v1.PreviewOffboardingResponse
+	12, // 35: pemba.v1.ReviewService.Offboard:output_type -> pemba.v1.OffboardResponse
+	33, // [33:36] is the sub-list for method output_type
+	30, // [30:33] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_review_service_proto_init() }
@@ -1419,7 +1538,7 @@ func file_pemba_v1_review_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_review_service_proto_rawDesc), len(file_pemba_v1_review_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

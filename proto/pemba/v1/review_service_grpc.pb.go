@@ -34,7 +34,8 @@ type ReviewServiceClient interface {
 	// Review lists who has which permission, for an object, a subject, a type or the whole tenant, at one
 	// revision and without a caveat context. The summary comes first. A review stops after 250,000
 	// rows or 20 seconds, and then says that it is incomplete. A target that appears in no tuple is an
-	// error with the reason UNKNOWN_OBJECT, unless it has access through a wildcard.
+	// error with the reason UNKNOWN_OBJECT, unless it has access through a wildcard. With by_subject, it
+	// returns what a share dialog shows.
 	Review(ctx context.Context, in *ReviewRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReviewResponse], error)
 	// PreviewOffboarding says what Offboard would do at the latest revision. It writes nothing.
 	PreviewOffboarding(ctx context.Context, in *PreviewOffboardingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PreviewOffboardingResponse], error)
@@ -121,7 +122,8 @@ type ReviewServiceServer interface {
 	// Review lists who has which permission, for an object, a subject, a type or the whole tenant, at one
 	// revision and without a caveat context. The summary comes first. A review stops after 250,000
 	// rows or 20 seconds, and then says that it is incomplete. A target that appears in no tuple is an
-	// error with the reason UNKNOWN_OBJECT, unless it has access through a wildcard.
+	// error with the reason UNKNOWN_OBJECT, unless it has access through a wildcard. With by_subject, it
+	// returns what a share dialog shows.
 	Review(*ReviewRequest, grpc.ServerStreamingServer[ReviewResponse]) error
 	// PreviewOffboarding says what Offboard would do at the latest revision. It writes nothing.
 	PreviewOffboarding(*PreviewOffboardingRequest, grpc.ServerStreamingServer[PreviewOffboardingResponse]) error

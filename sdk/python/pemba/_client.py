@@ -149,7 +149,7 @@ class AsyncClient:
         return [listed["name"] for listed in response["permissions"] if codec.require_decision(listed).allowed]
 
     async def review(
-        self, target: Object | Subject | Literal["all"], *, permission: str = "", limit: int = 0, authors: bool = False,
+        self, target: Object | Subject | Literal["all"], *, permission: str = "", limit: int = 0, authors: bool = False, by_subject: bool = False,
         tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None,
     ) -> wire.ReviewResponse:
         """Says who has access to an Object, what a Subject may access, or both for "all" of the tenant; see docs/guides/reviews.md.
@@ -161,9 +161,10 @@ class AsyncClient:
             permission: Reviews only the permissions or relations with this name.
             limit: Stops after this number of rows. The default and the maximum is 250,000.
             authors: Looks up who has written the tuples. The key needs the scope "audit".
+            by_subject: Returns "subjects" of an Object instead of "rows", by default up to 1,000; see docs/guides/sharing.md.
         """
         call = self._call("ReviewService/Review", tenant, headers, timeout=self._timeout or _REVIEW_TIMEOUT)
-        fields = codec.encode_review_target(target) | {"permission": permission, "limit": limit, "authors": authors}
+        fields = codec.encode_review_target(target) | {"permission": permission, "limit": limit, "authors": authors, "bySubject": by_subject}
 
         async def run(scope: Message) -> Any:
             try:

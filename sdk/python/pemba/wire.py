@@ -733,6 +733,7 @@ class ReviewPath(TypedDict):
     tuples: list[int]
     kind: ReviewLineKind
     via: str
+    conditional: bool
 
 
 class ReviewResponse(TypedDict):
@@ -746,6 +747,7 @@ class ReviewResponse(TypedDict):
     tuples: list[ReviewTuple]
     rows: list[ReviewRow]
     csv: list[str]
+    subjects: list[ReviewSubject]
 
 
 ReviewResponseScope = Literal[
@@ -766,6 +768,13 @@ class ReviewRow(TypedDict):
     morePaths: bool
     expires: NotRequired[str]
     onlySubtracted: bool
+
+
+class ReviewSubject(TypedDict):
+    subject: NotRequired[Subject]
+    tuples: list[int]
+    rows: list[ReviewRow]
+    remaining: list[ReviewRow]
 
 
 class ReviewTuple(TypedDict):

@@ -540,11 +540,12 @@ async function* messagesOf<Message>({ stream, first }: Opened<Message>): AsyncGe
 async function mergeReview(parts: AsyncIterable<wire.ReviewResponse>): Promise<wire.ReviewResponse | undefined> {
   let review: wire.ReviewResponse | undefined;
   for await (const part of parts) {
-    review ??= { ...part, summary: [], tuples: [], rows: [] };
+    review ??= { ...part, summary: [], tuples: [], rows: [], subjects: [] };
     review.authors ||= part.authors;
     review.summary.push(...part.summary);
     review.tuples.push(...part.tuples);
     review.rows.push(...part.rows);
+    review.subjects.push(...part.subjects);
   }
   return review;
 }

@@ -75,10 +75,18 @@ export interface PermissionQuery {
 }
 
 /** Selects what to review: one object, one subject, or the whole tenant. The ID "*" stands for all of a type. */
-export type ReviewQuery = ({ readonly object: ObjectRef } | { readonly subject: Subject } | { readonly all: true }) & {
+export type ReviewQuery = (
+  | {
+    readonly object: ObjectRef;
+    /** Returns "subjects" instead of "rows", as a share dialog needs them; see docs/guides/sharing.md. */
+    readonly bySubject?: boolean;
+  }
+  | { readonly subject: Subject }
+  | { readonly all: true }
+) & {
   /** Limits the review to the permissions and relations with this name. */
   readonly permission?: string;
-  /** Limits the rows. The default and maximum is 250,000. */
+  /** Limits the rows. The default and maximum is 250,000. With bySubject, it limits the subjects, by default to 1,000. */
   readonly limit?: number;
   /** Looks up who wrote the tuples, if the key has the scope "audit". */
   readonly authors?: boolean;
@@ -153,11 +161,12 @@ export function encodePermissionQuery({ object, subject, context, ...rest }: Per
 }
 
 export function encodeReviewQuery(query: ReviewQuery) {
-  const { object, subject, all, permission, limit, authors, ...rest } = query as ReviewQuery & { object?: ObjectRef; subject?: Subject; all?: true };
+  const { object, subject, all, bySubject, permission, limit, authors, ...rest } =
+    query as ReviewQuery & { object?: ObjectRef; subject?: Subject; all?: true; bySubject?: boolean };
   refuseUnknown("a review", rest);
   if ([object, subject, all].filter(Boolean).length !== 1) throw new TypeError("a review needs exactly one of object, subject and all");
   const target = object ? encodeObject(object) : subject && encodeSubject(subject);
-  return { target, asSubject: Boolean(subject), all, permission, limit, authors };
+  return { target, asSubject: Boolean(subject), all, bySubject, permission, limit, authors };
 }
 
 function encodeCaveat({ name, context, ...rest }: NonNullable<Tuple["caveat"]>) {

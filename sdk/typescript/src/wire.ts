@@ -703,6 +703,7 @@ export interface ReviewPath {
   tuples: number[];
   kind: ReviewLineKind;
   via: string;
+  conditional: boolean;
 }
 
 export interface ReviewResponse {
@@ -716,6 +717,7 @@ export interface ReviewResponse {
   tuples: ReviewTuple[];
   rows: ReviewRow[];
   csv: string[];
+  subjects: ReviewSubject[];
 }
 
 export type ReviewResponseScope =
@@ -734,6 +736,13 @@ export interface ReviewRow {
   morePaths: boolean;
   expires?: string;
   onlySubtracted: boolean;
+}
+
+export interface ReviewSubject {
+  subject?: Subject;
+  tuples: number[];
+  rows: ReviewRow[];
+  remaining: ReviewRow[];
 }
 
 export interface ReviewTuple {

@@ -9,24 +9,35 @@ inCompany("review a document with 10,000 readers", async ({ page, visit }) => {
   await review(page, "review-start");
   await page.getByRole("combobox", { name: "Object, subject or type" }).fill("document:welcome");
   await page.keyboard.press("Enter");
-  await expect(page.getByRole("table", { name: "Summary" })).toContainText("10,000 users through team:all-staff");
   const rows = page.getByRole("table", { name: "Rows" }).locator("tbody tr");
+  const dialog = page.getByRole("dialog");
   await page.getByLabel("Filter").fill("ADA.ADLER19");
-  await expect(rows).toHaveText([/user:ada.adler19.*through team:all-staff added to team:\S+ by admin at/]);
+  await expect(rows).toHaveText([/user:ada.adler19/]);
+  await rows.getByRole("button", { name: "view: Allowed" }).click();
+  await expect(dialog).toContainText(/through team:all-staff.*#member@user:ada.adler19\s*by admin at/);
+  await dialog.getByRole("button", { name: "Close" }).click();
+  await page.getByRole("tab", { name: "Summary by path" }).click();
+  await expect(page.getByRole("table", { name: "Summary" })).toContainText("10,000 users through team:all-staff");
 
   await visit("review?id=document:salaries");
   await expect(page.getByText("Authors: from the audit trail")).toBeVisible();
-  await expect(rows.first()).toContainText(/Conditional|directly as owner/);
-  await rows.nth(3).locator("summary").click();
+  await expect(page.getByRole("columnheader")).toContainText(["Subject", "view"]);
+  await expect(rows.filter({ hasText: "user:carl" }).getByRole("button", { name: "edit: Allowed" })).toBeVisible();
   await review(page, "review");
+  await page.getByRole("tab", { name: "Summary by path" }).click();
+  await review(page, "review-summary");
   await page.getByRole("button", { name: "user:auditor directly as viewer" }).click();
-  await expect(rows).toHaveText([/user:auditor.*Conditional.*Depends on ip/]);
+  await expect(rows).toHaveText([/user:auditor/]);
+  await rows.getByRole("button", { name: "view: Conditional" }).click();
+  await expect(dialog).toContainText(/Conditional.*Depends on ip/);
+  await review(page, "review-paths");
+  await dialog.getByRole("button", { name: "Close" }).click();
   const csv = await downloaded(page, "Download CSV");
   expect(csv).toMatch(/^# status,complete\n# review,object document:salaries\n/);
   expect(csv).toContain("user:carl,edit,document:salaries,allowed,,,directly as owner,document:salaries#owner@user:carl,");
 
   await visit("review?id=document:news");
-  await expect(page.getByRole("table", { name: "Summary" })).toContainText(/all users through user:\*.*user:mallory excepted from user:\*/);
+  await expect(page.getByRole("main")).toContainText(/all users through user:\*.*user:mallory excepted from user:\*/);
   await expect(page.getByText("Authors: from the audit trail")).toBeVisible();
   await review(page, "review-wildcard");
   await visit("review?id=document:Salaries");
@@ -39,7 +50,8 @@ inCompany("review a type and the whole tenant, and learn when that is too much",
   await page.getByRole("combobox", { name: "Permission" }).fill("banned");
   await page.keyboard.press("Tab");
   await page.getByRole("button", { name: "Whole tenant" }).click();
-  await expect(rows).toHaveText([/user:mallory.*document:news.*Only subtracted/, /user:mallory.*document:salaries.*Only subtracted/]);
+  await expect(rows).toHaveText([/user:mallory.*document:news/, /user:mallory.*document:salaries/]);
+  await expect(page.getByRole("columnheader", { name: "banned (only subtracted)" })).toBeVisible();
   await review(page, "review-tenant");
   expect(await downloaded(page, "Download CSV")).toMatch(/^# status,complete\n# review,everything\n# permission,banned\n/);
 
@@ -47,6 +59,8 @@ inCompany("review a type and the whole tenant, and learn when that is too much",
   await page.keyboard.press("Tab");
   await page.getByRole("combobox", { name: "Permission" }).fill("read");
   await page.keyboard.press("Enter");
+  await expect(page.getByRole("heading", { name: "Review of the type drive" })).toBeVisible();
+  await page.getByRole("tab", { name: "Summary by path" }).click();
   await expect(page.getByRole("table", { name: "Summary" })).toContainText("10,000 rows through team:all-staff");
 
   await visit("review?id=user");
@@ -108,11 +122,9 @@ test("sign in, find Mia's three paths, offboard her with a reason, find that in 
   await office.signIn("ask?subject=user:mia&permission=view&object=document:salaries");
   await expect(page.locator(".path")).toHaveCount(3);
   await page.goto(`${office.url}#/review?id=document:salaries`);
-  await expect(page.locator(".review-paths summary")).toHaveText([
-    /^directly as viewer/,
-    /^through team:auditors/,
-    /^through team:finance/,
-  ]);
+  await press("view: Allowed");
+  await expect(page.locator(".review-paths h3")).toHaveText(["directly as viewer", "through team:auditors", "through team:finance"]);
+  await press("Close");
 
   await page.getByRole("table", { name: "Rows" }).getByRole("link", { name: "user:mia" }).first().click();
   await press("Offboard");

@@ -17,6 +17,7 @@ type listOptions struct {
 	contextFlags
 	cli.PageFlags
 	prefix string
+	count  bool
 
 	// through is a flag of "pemba list objects" only.
 	through []string
@@ -26,6 +27,7 @@ func (o *listOptions) add(cmd *cobra.Command) {
 	o.contextFlags.add(cmd)
 	o.PageFlags.Add(cmd)
 	cmd.Flags().StringVar(&o.prefix, "prefix", "", "only IDs that begin with this `TEXT`")
+	cmd.Flags().BoolVar(&o.count, "count", false, "print only the number of results")
 }
 
 // request returns a request with the fields that the flags determine.
@@ -62,6 +64,9 @@ the same revision. Objects for which the decision is conditional are marked with
 missing context: "doc:plan  conditional on hour". Objects that cannot be decided are
 printed to standard error, and the exit status is then 2.
 
+With --count, only the number of objects is printed. Standard error shows how many of
+them are conditional or undecided.
+
 With --through, the command prints candidates: a filter for a database that has these
 relations as columns. "folder  folder:plans" matches the objects in that folder, and
 "id  doc:memo" one object. Every permitted object matches, and others may match too,
@@ -71,13 +76,15 @@ an error.
 With --json, each result is one line. The last line has the count and the consistency token.`,
 		Example: `  pemba list objects doc view user:ann
   pemba list objects doc view user:ann --through folder
-  pemba list objects doc edit 'group:eng#member' --prefix 2024- --limit 100`,
+  pemba list objects doc edit 'group:eng#member' --prefix 2024- --limit 100
+  pemba list objects doc view user:ann --count`,
 		Args: cli.ExactArgs(3),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return listObjects(ctx, env, s, args, o)
 	})
 	o.add(cmd)
 	cmd.Flags().StringSliceVar(&o.through, "through", nil, "print candidates for a database that has these `relations` as columns")
+	cmd.MarkFlagsMutuallyExclusive("count", "through")
 	return cmd
 }
 
@@ -94,7 +101,7 @@ func listObjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	if len(o.through) > 0 {
 		return listCandidates(ctx, env, s, r, o.through)
 	}
-	l := &list{env: env, name: func(id string) string { return r.Type + ":" + id }}
+	l := &list{env: env, onlyCounts: o.count, name: func(id string) string { return r.Type + ":" + id }}
 	r.Page = &l.page
 	return l.printAll(s, s.ListObjects(ctx, r))
 }
@@ -109,6 +116,9 @@ the same revision. TYPE#RELATION lists usersets. "user:*" means every subject of
 type. Exceptions follow: "user:rex  except" does not have the permission, and "user:kim
 conditional on hour" has it depending on missing context. Subjects that cannot be decided
 are printed to standard error, and the exit status is then 2.
+
+With --count, only the number of lines is printed. Standard error shows how many of them
+are wildcards, exceptions, conditional or undecided.
 
 With --json, each result is one line. The last line has the count and the consistency token.`,
 		Example: `  pemba list subjects doc:readme view user
@@ -134,7 +144,7 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 	if err != nil {
 		return err
 	}
-	l := &list{env: env, subjects: true, name: func(id string) string { return tuple.Subject{Type: typ, ID: id, Relation: relation}.String() }}
+	l := &list{env: env, onlyCounts: o.count, subjects: true, name: func(id string) string { return tuple.Subject{Type: typ, ID: id, Relation: relation}.String() }}
 	return l.printAll(s, s.ListSubjects(ctx, client.ListSubjectsRequest{
 		Object: object, Permission: args[1], SubjectType: typ, SubjectRelation: relation,
 		IDPrefix: r.IDPrefix, Context: r.Context, Contextual: r.Contextual, Consistency: r.Consistency, Limit: r.Limit, Page: &l.page,

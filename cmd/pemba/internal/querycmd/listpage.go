@@ -6,11 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // A list prints the results of a list of objects or subjects as they arrive.
@@ -20,6 +23,8 @@ type list struct {
 	name func(id string) string
 	// subjects is set if the results are subjects and not objects.
 	subjects bool
+	// onlyCounts is set if the results are counted and not printed.
+	onlyCounts bool
 	// page receives the position of the list.
 	page client.Page
 }
@@ -35,7 +40,7 @@ type listSummary struct {
 // printAll prints the results and what follows them. It fails if a result could not be decided.
 func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.Listed, error]) error {
 	out := bufio.NewWriter(l.env.Data())
-	count := 0
+	count, unusual := 0, map[string]int{}
 	var status error
 	for r, err := range results {
 		if err != nil {
@@ -45,19 +50,42 @@ func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.Listed, error])
 		if r.Err != nil {
 			status = cli.ExitStatus(cli.ExitError)
 		}
-		if err := l.print(out, r); err != nil {
+		if l.onlyCounts {
+			unusual[kindOf(r)]++
+		} else if err := l.print(out, r); err != nil {
 			return err
 		}
 	}
 	if l.env.JSON {
 		// Flush reports the error of this write.
 		_ = cli.PrintJSON(out, listSummary{Results: count, Token: l.page.Token, Time: l.page.Time, HasMore: l.page.Cursor != ""})
+	} else if l.onlyCounts {
+		fmt.Fprintln(out, count)
 	}
 	if err := out.Flush(); err != nil {
 		return err
 	}
+	delete(unusual, "")
+	for _, kind := range slices.Sorted(maps.Keys(unusual)) {
+		fmt.Fprintf(l.env.Err, "pemba: of these, %s: %d\n", kind, unusual[kind])
+	}
 	cli.NoteLimit(l.env.IO, l.page)
 	return status
+}
+
+// kindOf says why a result is not simply one more object or subject with access. It returns "" if it is.
+func kindOf(r client.Listed) string {
+	switch {
+	case r.Err != nil:
+		return "undecided"
+	case r.ID == tuple.Wildcard:
+		return "the wildcard"
+	case r.Decision == client.Conditional:
+		return "conditional on missing context"
+	case r.Decision == client.Denied:
+		return "exceptions from the wildcard"
+	}
+	return ""
 }
 
 func (l *list) print(out *bufio.Writer, r client.Listed) error {

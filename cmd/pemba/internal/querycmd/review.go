@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -34,10 +35,13 @@ revision. The argument is a subject if it is a userset, if its type has no relat
 --subject. A type selects all its objects or subjects, and --all selects the whole tenant.
 The default is the latest revision.
 
-A summary by path comes first. In it, "*" marks direct grants, and "!" marks wildcards, their
-exceptions and failed checks. The rows follow. They name who wrote the granting tuple, which
-is the tuple of a path that names the subject, if the audit trail still has it.
-A permission that the schema uses only to take others away is marked "only subtracted".
+The review is a table of subjects or objects against permissions. Above it, "!" marks access
+through wildcards, their exceptions and failed checks. A permission that the schema uses only
+to take others away is marked "only subtracted".
+
+--paths adds the tuples that grant each access. It names who wrote the first one, which names
+the subject, if the audit trail still has it. --summary counts the access by path instead, and
+marks direct grants with "*".
 
 --csv prints a file that is safe to open in a spreadsheet. --against compares the access now
 with such a file, and exits with status 1 if anything has changed.
@@ -45,6 +49,7 @@ with such a file, and exits with status 1 if anything has changed.
 A review that was cut short, or in which a check failed, says so first and exits with status 4.
 The command needs the scopes read and check, and audit for authors.`,
 		Example: `  pemba review document:salaries
+  pemba review document:salaries --filter user:mia --paths
   pemba review user:mia --permission edit
   pemba review user --csv > people.csv
   pemba review --all --summary
@@ -57,11 +62,14 @@ The command needs the scopes read and check, and audit for authors.`,
 	f.BoolVar(&r.request.AsSubject, "subject", false, "review what the argument has access to, even if it is also an object")
 	f.StringVar(&r.request.Permission, "permission", "", "review only the `PERMISSION` or relation with this name")
 	f.Uint32Var(&r.request.Limit, "limit", 0, "cut the review short after this number of rows (default 250,000)")
-	f.BoolVar(&r.isSummary, "summary", false, "print only the summary")
+	f.BoolVar(&r.isSummary, "summary", false, "print the number of subjects or objects for each path, instead of the table")
+	f.BoolVar(&r.hasPaths, "paths", false, "also print the paths, and who wrote their first tuples")
+	f.StringVar(&r.filter, "filter", "", "print only the access that has this `TEXT` in a name, a path or an author, in any case")
 	f.BoolVar(&r.isCSV, "csv", false, "print the review as CSV")
 	f.StringVar(&r.against, "against", "", "print what has changed since the review in this CSV `FILE`")
 	r.consistency.Add(cmd)
-	cmd.MarkFlagsMutuallyExclusive("csv", "against", "summary")
+	cmd.MarkFlagsMutuallyExclusive("csv", "against", "summary", "paths")
+	cmd.MarkFlagsMutuallyExclusive("csv", "against", "summary", "filter")
 	cmd.MarkFlagsMutuallyExclusive("all", "subject")
 	return cmd
 }
@@ -72,7 +80,8 @@ type reviewCommand struct {
 	request          pb.ReviewRequest
 	consistency      cli.ConsistencyFlags
 	isSummary, isCSV bool
-	against          string
+	hasPaths         bool
+	against, filter  string
 }
 
 // narrowingHint says how to replace a review that is too large. Its argument is the token of that review.
@@ -156,7 +165,7 @@ func (r *reviewCommand) fetch(ctx context.Context, s *cli.Servers, args []string
 		return nil, err
 	}
 	r.request.Tenant, r.request.Consistency = r.env.Tenant, cmp.Or(consistency, cli.Latest())
-	r.request.Csv, r.request.Authors = true, !r.isSummary
+	r.request.Csv, r.request.Authors = true, !r.isSummary && (r.hasPaths || r.isCSV || r.env.JSON || r.against != "" || r.filter != "")
 	reply := &pb.ReviewResponse{}
 	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.Review, &r.request, func(part *pb.ReviewResponse) { proto.Merge(reply, part) })
 	return reply, err
@@ -175,6 +184,7 @@ func (r *reviewCommand) printReview(out io.Writer, reply *pb.ReviewResponse, fil
 		file.Records = file.Records[:0]
 	}
 	if r.env.JSON {
+		file.Records = slices.DeleteFunc(file.Records, func(record review.Record) bool { return !containsText(&record, r.filter) })
 		return cli.PrintJSON(out, struct {
 			review.Header
 			Summary []*pb.ReviewLine `json:"summary"`
@@ -182,25 +192,30 @@ func (r *reviewCommand) printReview(out io.Writer, reply *pb.ReviewResponse, fil
 		}{file.Header, append([]*pb.ReviewLine{}, reply.GetSummary()...), file.Records})
 	}
 	printHeading(out, &file.Header)
-	fmt.Fprintln(out)
-	printSummary(out, reply)
-	if len(reply.GetSummary()) == 0 && file.Status == review.Complete {
-		fmt.Fprintln(out, "no access")
+	lines := reply.GetSummary()
+	isEmpty := len(lines) == 0 && file.Status == review.Complete
+	if !r.isSummary {
+		lines = slices.DeleteFunc(lines, func(l *pb.ReviewLine) bool {
+			return l.GetKind() == pb.ReviewLine_KIND_DIRECT || l.GetKind() == pb.ReviewLine_KIND_INDIRECT
+		})
 	}
-	if r.isSummary || len(reply.GetSummary()) == 0 {
-		return nil
+	if len(lines) > 0 {
+		fmt.Fprintln(out)
+		printSummary(out, reply.GetScope(), lines)
 	}
-	fmt.Fprintf(out, "\nrows: %s; authors: %s\n", file.Rows, file.Authors)
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "SUBJECT\tPERMISSION\tOBJECT\tDECISION\tEXPIRES\tVIA\tAUTHOR\tTIME")
-	for _, row := range file.Records {
-		cells := []string{row.Subject, row.Permission, row.Object, decisionCell(&row), row.Expires, row.Via, row.Author, row.Time}
-		for j := range cells {
-			cells[j] = cmp.Or(cells[j], "-")
-		}
-		fmt.Fprintln(table, strings.Join(cells, "\t"))
+	tables := newReviewTables(file.Records, r.filter)
+	switch {
+	case isEmpty:
+		fmt.Fprintln(out, "\nno access")
+	case len(tables) == 0 && len(file.Records) > 0:
+		fmt.Fprintln(out, "\nno row matches --filter")
 	}
-	return table.Flush()
+	printReviewTables(out, tables, reply.GetScope(), file.Status == review.Complete)
+	if r.hasPaths && len(tables) > 0 {
+		printPaths(out, tables)
+		fmt.Fprintf(out, "\nauthors: %s\n", file.Authors)
+	}
+	return nil
 }
 
 // printChanges prints the changes between two reviews, and returns the exit status.
@@ -257,11 +272,10 @@ const maxIndirectLines = 10
 
 // printSummary prints the summary of a review. It marks direct grants with "*", and wildcards, their exceptions and
 // failures with "!". The caller must check w for errors.
-func printSummary(w io.Writer, r *pb.ReviewResponse) {
-	lines := r.GetSummary()
+func printSummary(w io.Writer, scope pb.ReviewResponse_Scope, lines []*pb.ReviewLine) {
 	for len(lines) > 0 {
 		heading := lines[0].GetPermission()
-		if r.GetScope() != pb.ReviewResponse_SCOPE_OBJECT {
+		if scope != pb.ReviewResponse_SCOPE_OBJECT {
 			heading = lines[0].GetType() + "#" + heading
 		}
 		if lines[0].GetOnlySubtracted() {

@@ -329,15 +329,16 @@ function Reason({ check, explained: e }: { check: Check; explained: ExplainRespo
   );
   const { access, moreAccess } = (audited.data ?? e).reason!;
   const isGranted = !e.error && decision !== Decision.DENIED;
+  const isReached = access.some((a) => a.grantedBy.length > 0 || a.truncated);
   return (
     <Card
       title={decision === Decision.DENIED ? "Why not" : "Why"}
       description={
-        isGranted ? describePaths(access.length, moreAccess) : !e.error && access.length > 0 && "These paths come nearest to giving access."
+        isGranted ? describePaths(access.length, moreAccess) : !e.error && isReached && "These paths come nearest to giving access."
       }
       actions={
         can("audit") &&
-        access.length > 0 && (
+        isReached && (
           <Button small icon={History} isPending={audited.isFetching} onPress={() => (isWanted ? audited.refetch() : setWanted(true))}>
             Who wrote this?
           </Button>
@@ -355,7 +356,7 @@ function Reason({ check, explained: e }: { check: Check; explained: ExplainRespo
         />
       ))}
       {moreAccess && <Alert tone="warn">There may be more paths than these. Removing these may not end the access.</Alert>}
-      {!access.length && !e.error && (
+      {!isReached && !e.error && (
         <p>
           No path of tuples leads from <Id of={check.subject!} /> to this permission on <Id of={check.object!} />.
         </p>

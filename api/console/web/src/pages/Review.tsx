@@ -3,7 +3,6 @@
 import { useMutation } from "@tanstack/react-query";
 import { ClipboardCheck, Download, Lock, X } from "lucide-react";
 import { useMemo, useState } from "react";
-import { Link } from "react-router";
 import { api, exactly, latest, refresh } from "../api/engine";
 import { useQuestion, useRead, useSession } from "../api/session";
 import { merged } from "../api/transport";
@@ -13,19 +12,18 @@ import {
   type ReviewLine,
   type ReviewResponse,
   type ReviewRow,
-  type ReviewTuple,
 } from "../gen/pemba/v1/review_service_pb";
 import { IdField, RelationField, remember } from "../tuples/fields";
+import { Matrix } from "../tuples/Matrix";
 import { nameOf, parseParts, parseSubject, type Named } from "../tuples/names";
-import { Command, DecisionBadge, Id, TupleLine } from "../tuples/parts";
-import { Incomplete, isCountedIn, PermissionName, Summary } from "../tuples/Summary";
+import { Command } from "../tuples/parts";
+import { Incomplete, isCountedIn, Summary, Wildcards } from "../tuples/Summary";
 import { Button, download } from "../ui/Button";
 import { Checkbox, Form, Select, TextField } from "../ui/fields";
 import { useFields } from "../ui/hooks";
-import { Badge, Card, Page, Table } from "../ui/layout";
-import { usePaged } from "../ui/Pager";
+import { Card, Page, Tabs } from "../ui/layout";
 import { Alert, Empty, ErrorAlert, Loaded, Loading } from "../ui/states";
-import { count, number, sentence, Time, utc, visible } from "../ui/text";
+import { count, number, sentence, utc, visible } from "../ui/text";
 import { UsersetHint } from "./Ask";
 
 export function Review() {
@@ -88,6 +86,11 @@ const maxRows = 50_000;
 function Result(request: { target?: Named; all: boolean; permission: string; asSubject: boolean }) {
   const { tenant } = useSession();
   const [line, setLine] = useState<ReviewLine>();
+  const [tab, setTab] = useState<string>();
+  function choose(line: ReviewLine) {
+    setLine(line);
+    setTab("table");
+  }
   // The summary arrives before the server searches the audit trail for the authors of the rows.
   const [summary, setSummary] = useState<ReviewResponse>();
   const query = useRead(["review", request], (tenant, options) =>
@@ -126,7 +129,7 @@ function Result(request: { target?: Named; all: boolean; permission: string; asS
           {review.unknown && <Alert tone="warn">{sentence(review.unknown)} It has only the access that wildcards give.</Alert>}
           <Card
             title={visible(titles[review.scope] ?? titleOfMany)}
-            description={`As of ${utc(review.decisionTime!)}. Choose a line to see its rows.`}
+            description={`As of ${utc(review.decisionTime!)}. Choose a cell to see its paths.`}
             actions={
               <Button icon={Download} isPending={save.isPending} onPress={() => save.mutate(review.token)}>
                 Download CSV
@@ -135,37 +138,49 @@ function Result(request: { target?: Named; all: boolean; permission: string; asS
           >
             <ErrorAlert error={save.error} />
             {review.summary.length > 0 ? (
-              <Summary review={review} onChoose={setLine} />
+              <>
+                <Wildcards review={review} />
+                <Tabs
+                  label="Views of the review"
+                  value={tab}
+                  onChange={setTab}
+                  tabs={[
+                    {
+                      id: "table",
+                      label: "Permissions",
+                      content: query.data ? (
+                        <Rows review={review} line={line} onClear={() => setLine(undefined)} />
+                      ) : (
+                        <Loading label="Reading the rows" />
+                      ),
+                    },
+                    { id: "summary", label: "Summary by path", content: <Summary review={review} onChoose={choose} /> },
+                  ]}
+                />
+              </>
             ) : (
               <Empty title={review.incomplete ? "Nothing was found before the review stopped." : "There is no access."} />
             )}
           </Card>
-          {!query.data && <Loading label="Reading the rows" />}
-          {query.data && review.rows.length > 0 && <Rows review={review} line={line} onClear={() => setLine(undefined)} />}
         </>
       )}
     </Loaded>
   );
 }
 
-const orders = { id: "ID", permission: "Permission", path: "Direct grants and wildcards first", time: "Newest first", expiry: "Expiry" };
-
-/** The parts in which the rows of a review differ, unless they differ in both. */
-const varyingSides: Partial<Record<Scope, ("subject" | "object")[]>> = { [Scope.OBJECT]: ["subject"], [Scope.SUBJECT]: ["object"] };
+const orders = { id: "ID", path: "Direct grants and wildcards first", time: "Newest first", expiry: "Expiry" };
 
 function Rows({ review, line, onClear }: { review: ReviewResponse; line?: ReviewLine; onClear: () => void }) {
-  const [{ filter, order }, field] = useFields({ filter: "", order: "path" });
-  const sides = varyingSides[review.scope] ?? (["subject", "object"] as const);
+  const [{ filter, order }, field] = useFields({ filter: "", order: "id" });
   const rows = useMemo(() => {
     const granting = (row: ReviewRow) => row.paths.flatMap((p) => review.tuples[p.tuples[0]] ?? []);
-    const idOf = (row: ReviewRow) => sides.map((side) => nameOf(row[side]!)).join(" ");
+    const idOf = (row: ReviewRow) => `${nameOf(row.object!)} ${nameOf(row.subject!)}`;
     const textOf = (row: ReviewRow) =>
       [idOf(row), row.permission, row.note, ...granting(row).map((t) => t.author)]
         .concat(row.paths.flatMap((p) => [p.via, ...p.tuples.map((i) => nameOf(review.tuples[i].tuple!.object!))]))
         .join("\n");
     const keyOf: (row: ReviewRow) => string | number = {
       id: idOf,
-      permission: (row: ReviewRow) => row.permission,
       path: (row: ReviewRow) => (row.paths.length ? Math.min(...row.paths.map((p) => p.kind)) : 0),
       time: (row: ReviewRow) => -Math.max(0, ...granting(row).map((t) => Number(t.writeTime?.seconds ?? 0))),
       expiry: (row: ReviewRow) => Number(row.expires?.seconds ?? Infinity),
@@ -176,12 +191,8 @@ function Rows({ review, line, onClear }: { review: ReviewResponse; line?: Review
       .sort((a, b) => (a.key < b.key ? -1 : a.key > b.key ? 1 : 0))
       .map(({ row }) => row);
   }, [review, line, filter, order]);
-  const [page, pager] = usePaged(rows, 25);
   return (
-    <Card
-      title={rows.length < review.rows.length ? `${number(rows.length)} of ${count(review.rows.length, "row")}` : count(rows.length, "row")}
-      description={`Authors: ${review.authors}.`}
-    >
+    <div className="stack">
       <div className="fields">
         <TextField label="Filter" placeholder="An ID, a group or an author" {...field("filter")} />
         <Select label="Sort by" options={Object.entries(orders).map(([value, label]) => ({ value, label }))} {...field("order")} />
@@ -191,62 +202,11 @@ function Rows({ review, line, onClear }: { review: ReviewResponse; line?: Review
           </Button>
         )}
       </div>
-      <Table
-        label="Rows"
-        rows={page}
-        rowKey={(row) => `${nameOf(row.object!)}#${row.permission}@${nameOf(row.subject!)}`}
-        empty={<Empty title="No row matches." />}
-        columns={[
-          ...sides.map((side) => ({ header: side === "subject" ? "Subject" : "Object", cell: (row: ReviewRow) => <Id of={row[side]!} /> })),
-          { header: "Permission", cell: (row) => <PermissionName of={row} /> },
-          { header: "Decision", cell: (row) => <DecisionBadge decision={row.decision} /> },
-          { header: "Paths", cell: (row) => <Paths row={row} review={review} /> },
-        ]}
-      />
-      {pager}
-    </Card>
-  );
-}
-
-/** Shows each path of a row in a few words, with the author of its granting tuple. It opens to show all its tuples. */
-function Paths({ row, review }: { row: ReviewRow; review: ReviewResponse }) {
-  const { href } = useSession();
-  const ask = href("ask", { subject: nameOf(row.subject!), permission: row.permission, object: nameOf(row.object!) });
-  const written = ({ tuple, author, writeTime, reason }: ReviewTuple, isMembership = false) =>
-    writeTime && (
-      <span className="muted">
-        {isMembership && `added to ${visible(nameOf(tuple!.object!))} `}by {visible(author)} at <Time value={writeTime} />
-        {reason && <>: “{visible(reason)}”</>}
-      </span>
-    );
-  return (
-    <div className="stack tight review-paths">
-      {row.note && (
-        <p>
-          {sentence(row.note)} {row.subject!.id !== "*" && <Link to={ask}>See why</Link>}
-        </p>
-      )}
-      {row.paths.map((path, i) => (
-        <details key={i}>
-          <summary>
-            {visible(path.via)} {path.tuples.length > 0 && written(review.tuples[path.tuples[0]], path.tuples.length > 1)}
-          </summary>
-          <div className="stack tight well">
-            {path.tuples.map((index, j) => (
-              <div key={j}>
-                <TupleLine tuple={review.tuples[index].tuple!} />
-                {written(review.tuples[index])}
-              </div>
-            ))}
-          </div>
-        </details>
-      ))}
-      {row.morePaths && <span className="muted">There may be more paths.</span>}
-      {row.expires && (
-        <span>
-          <Badge tone="warn">until {utc(row.expires)}</Badge>
-        </span>
-      )}
+      <Matrix review={review} selected={rows} />
+      <p className="muted">
+        {rows.length < review.rows.length && `${number(rows.length)} of `}
+        {count(review.rows.length, "decision")}. Authors: {review.authors}.
+      </p>
     </div>
   );
 }

@@ -14,6 +14,18 @@ import { Id, TupleKey } from "./parts";
 type Step = Reason_PathTuple;
 type Props = { title?: string; access: Reason_Access; target: Named; audit?: { since?: Timestamp } };
 
+/** Names a tuple that is missing. The alternatives are tuples with the same object and subject. */
+function Missing({ alternatives }: { alternatives: string[] }) {
+  const parts = alternatives.map((text) => text.match(/^([^#]*)#([^@]*)(?:@(.*))?$/s) ?? []);
+  const [, object = "", , subject] = parts[0];
+  return (
+    <>
+      A tuple is missing: <Id of={parseParts(object)} /> needs {subject ? <Id of={parseParts(subject)} /> : "a subject"} in{" "}
+      <code>{visible(parts.map((part) => part[2]).join(" or "))}</code>.
+    </>
+  );
+}
+
 /** Shows one path through which a subject has access, or would have it. If audit is set, it also says who wrote the tuples. */
 export function Picture({ title, access, target, audit }: Props) {
   const steps = [...access.grantedBy, ...access.cancelledBy].flatMap((p) => p.tuples);
@@ -47,7 +59,7 @@ export function Picture({ title, access, target, audit }: Props) {
       ))}
       {access.missing.map((needed) => (
         <Alert key={needed} tone="warn">
-          The subject also needs <Id of={parseParts(needed)} />.
+          <Missing alternatives={needed.split(" or ")} />
         </Alert>
       ))}
       {access.truncated && <Alert tone="warn">There are more tuples than this picture shows.</Alert>}

@@ -1,7 +1,6 @@
 // The summary of a review, which counts its rows by permission and path.
 
 import { useState } from "react";
-import * as Aria from "react-aria-components";
 import { Decision } from "../gen/pemba/v1/permission_pb";
 import {
   ReviewLine_Kind as Kind,
@@ -47,12 +46,32 @@ const marks: Partial<Record<Kind, [Tone, string]>> = {
   [Kind.DIRECT]: ["info", "Direct"],
 };
 
+/** Points out the access that everybody has, the exceptions from it, and what is not known. */
+export function Wildcards({ review }: { review: ReviewResponse }) {
+  const lines = review.summary.filter((line) => line.kind !== Kind.DIRECT && line.kind !== Kind.INDIRECT);
+  return (
+    lines.length > 0 && (
+      <Alert tone="warn">
+        {lines.map((line, i) => (
+          <div key={i}>
+            <Name>{permissionOf(review, line)}</Name>: {visible(line.text)}
+            {line.conditionalCount === line.rowCount && ", if a caveat allows it"}
+          </div>
+        ))}
+      </Alert>
+    )
+  );
+}
+
+const permissionOf = ({ scope }: ReviewResponse, line: ReviewLine) =>
+  scope === Scope.OBJECT ? line.permission : `${line.type}#${line.permission}`;
+
 /** The number of lines of each permission that are shown at first. Lines with a mark are always shown. */
 const firstLines = 5;
 
 export function Summary({ review, onChoose }: { review: ReviewResponse; onChoose: (line: ReviewLine) => void }) {
   const [isOpen, setOpen] = useState(false);
-  const nameOf = (line?: ReviewLine) => line && (review.scope === Scope.OBJECT ? line.permission : `${line.type}#${line.permission}`);
+  const nameOf = (line?: ReviewLine) => line && permissionOf(review, line);
   const lines = review.summary.filter(
     (line, i) =>
       isOpen || marks[line.kind] || line.conditionalCount || line.expiringCount || nameOf(review.summary[i - firstLines]) !== nameOf(line),
@@ -63,24 +82,27 @@ export function Summary({ review, onChoose }: { review: ReviewResponse; onChoose
     <>
       <Table
         label="Summary"
-        rows={Object.values(Object.groupBy(lines, (line) => "#" + nameOf(line))) as ReviewLine[][]}
+        rows={lines}
         columns={[
-          { header: "Permission", cell: ([line]) => <PermissionName of={{ ...line, permission: nameOf(line)! }} /> },
+          { header: "Permission", cell: (line) => <PermissionName of={{ ...line, permission: nameOf(line)! }} /> },
+          { header: "Access", cell: (line) => visible(line.text) },
           {
-            header: "Access",
-            cell: (group) => (
-              <div className="stack tight">
-                {group.map((line, i) => (
-                  <div key={i} className="row">
-                    <Aria.Button className="summary-line" onPress={() => onChoose(line)}>
-                      {visible(line.text)}
-                    </Aria.Button>
-                    {marks[line.kind] && <Badge tone={marks[line.kind]![0]}>{marks[line.kind]![1]}</Badge>}
-                    {share(line, line.conditionalCount, "Conditional")}
-                    {share(line, line.expiringCount, "Expiring")}
-                  </div>
-                ))}
+            header: "Notes",
+            cell: (line) => (
+              <div className="row">
+                {marks[line.kind] && <Badge tone={marks[line.kind]![0]}>{marks[line.kind]![1]}</Badge>}
+                {share(line, line.conditionalCount, "Conditional")}
+                {share(line, line.expiringCount, "Expiring")}
               </div>
+            ),
+          },
+          {
+            header: "Rows",
+            align: "actions",
+            cell: (line) => (
+              <Button small aria-label={visible(`Show ${line.permission}: ${line.text}`)} onPress={() => onChoose(line)}>
+                Show
+              </Button>
             ),
           },
         ]}

@@ -78,8 +78,8 @@ export function Badge({ tone = "neutral", icon: Icon, children }: { tone?: Tone;
 export interface Column<T> {
   header: string;
   cell: (row: T) => ReactNode;
-  /** "end" is for numbers; "actions" also hides the header. */
-  align?: "end" | "actions";
+  /** "end" is for numbers, and "center" for marks; "actions" also hides the header. */
+  align?: "end" | "center" | "actions";
 }
 
 /** A table. On narrow screens, each row becomes a block. If there are no rows, it shows props.empty instead. */

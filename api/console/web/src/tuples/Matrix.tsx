@@ -1,0 +1,133 @@
+// The rows of a review as a table of subjects or objects against permissions. A cell opens its paths.
+
+import { Clock } from "lucide-react";
+import { useMemo, useState } from "react";
+import * as Aria from "react-aria-components";
+import { Link } from "react-router";
+import { useSession } from "../api/session";
+import { Decision } from "../gen/pemba/v1/permission_pb";
+import { ReviewResponse_Scope as Scope, type ReviewResponse, type ReviewRow, type ReviewTuple } from "../gen/pemba/v1/review_service_pb";
+import { Dialog } from "../ui/Dialog";
+import { Badge, Table } from "../ui/layout";
+import { usePaged } from "../ui/Pager";
+import { Empty } from "../ui/states";
+import { sentence, Time, utc, visible } from "../ui/text";
+import { nameOf, type Named } from "./names";
+import { DecisionBadge, decisions, Id, TupleLine } from "./parts";
+import { PermissionName } from "./Summary";
+
+/** The parts in which the rows of a review differ, unless they differ in both. */
+const varyingSides: Partial<Record<Scope, ("subject" | "object")[]>> = { [Scope.OBJECT]: ["subject"], [Scope.SUBJECT]: ["object"] };
+
+const pairOf = (subject: Named, object: Named) => `${nameOf(object)} ${nameOf(subject)}`;
+
+/** Shows one line for each subject and object among the selected rows, in their order. A line has all its permissions. */
+export function Matrix({ review, selected }: { review: ReviewResponse; selected: ReviewRow[] }) {
+  const [opened, open] = useState<ReviewRow>();
+  const { byPair, columns } = useMemo(() => {
+    // For each type of objects, columns has one row of each permission.
+    const columns = new Map<string, Map<string, ReviewRow>>();
+    for (const row of review.rows) columns.set(row.object!.type, (columns.get(row.object!.type) ?? new Map()).set(row.permission, row));
+    return { byPair: Map.groupBy(review.rows, (row) => pairOf(row.subject!, row.object!)), columns };
+  }, [review]);
+  const lines = useMemo(() => [...new Map(selected.map((row) => [pairOf(row.subject!, row.object!), row])).values()], [selected]);
+  const [page, pager] = usePaged(lines, 25);
+
+  function cell({ subject, object }: ReviewRow, permission: string) {
+    const find = (subject: Named) => byPair.get(pairOf(subject, object!))?.find((row) => row.permission === permission);
+    // A subject without a row has the decision of its type's wildcard, unless its row may be missing.
+    const row = find(subject!) ?? (review.incomplete || subject!.relation ? undefined : find({ type: subject!.type, id: "*" }));
+    if (row) return <Cell row={row} onPress={() => open(row)} />;
+    return (
+      <span className="muted" role="img" aria-label={review.incomplete ? "Not known" : "Denied"}>
+        {review.incomplete ? "?" : "–"}
+      </span>
+    );
+  }
+
+  if (!page.length) return <Empty title="No row matches." />;
+  return (
+    <>
+      {[...Map.groupBy(page, (line) => line.object!.type)].map(([type, lines]) => (
+        <div key={type} className="matrix">
+          <Table
+            label="Rows"
+            rows={lines}
+            rowKey={(line) => pairOf(line.subject!, line.object!)}
+            columns={[
+              ...(varyingSides[review.scope] ?? (["subject", "object"] as const)).map((side) => ({
+                header: side === "subject" ? "Subject" : "Object",
+                cell: (line: ReviewRow) => <Id of={line[side]!} />,
+              })),
+              ...[...columns.get(type)!.values()].map(({ permission, onlySubtracted }) => ({
+                header: visible(permission) + (onlySubtracted ? " (only subtracted)" : ""),
+                align: "center" as const,
+                cell: (line: ReviewRow) => cell(line, permission),
+              })),
+            ]}
+          />
+        </div>
+      ))}
+      {pager}
+      {opened && (
+        <Dialog title="Paths" wide onClose={() => open(undefined)}>
+          <Paths row={opened} review={review} />
+        </Dialog>
+      )}
+    </>
+  );
+}
+
+function Cell({ row, onPress }: { row: ReviewRow; onPress: () => void }) {
+  const { word, tone, icon } = decisions[row.decision];
+  const expires = row.decision === Decision.ALLOWED && row.expires;
+  const Icon = expires ? Clock : icon;
+  const label = `${visible(row.permission)}: ${word}${expires ? ` until ${utc(expires)}` : ""}`;
+  return (
+    <span title={label}>
+      <Aria.Button className={`matrix-cell ${tone}`} aria-label={label} onPress={onPress}>
+        <Icon />
+      </Aria.Button>
+    </span>
+  );
+}
+
+/** Shows each path of a row in a few words, followed by its tuples and their authors. */
+function Paths({ row, review }: { row: ReviewRow; review: ReviewResponse }) {
+  const { href } = useSession();
+  const ask = href("ask", { subject: nameOf(row.subject!), permission: row.permission, object: nameOf(row.object!) });
+  const written = ({ author, writeTime, reason }: ReviewTuple) =>
+    writeTime && (
+      <span className="muted">
+        by {visible(author)} at <Time value={writeTime} />
+        {reason && <>: “{visible(reason)}”</>}
+      </span>
+    );
+  return (
+    <div className="stack review-paths">
+      <div className="row">
+        <Id of={row.subject!} /> <PermissionName of={row} /> <Id of={row.object!} /> <DecisionBadge decision={row.decision} />
+        {row.expires && <Badge tone="warn">until {utc(row.expires)}</Badge>}
+      </div>
+      {row.note && (
+        <p>
+          {sentence(row.note)} {row.subject!.id !== "*" && <Link to={ask}>See why</Link>}
+        </p>
+      )}
+      {row.paths.map((path, i) => (
+        <div key={i} className="stack tight">
+          <h3>{visible(path.via)}</h3>
+          <div className="stack tight well">
+            {[...new Set(path.tuples)].map((index) => (
+              <div key={index}>
+                <TupleLine tuple={review.tuples[index].tuple!} />
+                {written(review.tuples[index])}
+              </div>
+            ))}
+          </div>
+        </div>
+      ))}
+      {row.morePaths && <span className="muted">There may be more paths.</span>}
+    </div>
+  );
+}

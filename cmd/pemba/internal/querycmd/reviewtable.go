@@ -1,0 +1,255 @@
+package querycmd
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/review"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// tableWidth is the width beyond which further permissions go into another table.
+const tableWidth = 100
+
+// A reviewTable shows the records of one type of objects, with a line for each subject and object, and a column for each permission.
+type reviewTable struct {
+	objectType  string
+	permissions []string
+	lines       []*reviewLine
+	byPair      map[accessPair]*reviewLine
+}
+
+type accessPair struct{ subject, object string }
+
+// A reviewLine holds the records of one subject and one object.
+type reviewLine struct {
+	accessPair
+	records []*review.Record
+}
+
+// newReviewTables sorts records into tables. If filter is not empty, a table shows only the lines that contain it.
+func newReviewTables(records []review.Record, filter string) (tables []*reviewTable) {
+	byType := map[string]*reviewTable{}
+	for i := range records {
+		r := &records[i]
+		typ, _, _ := strings.Cut(r.Object, ":")
+		t := byType[typ]
+		if t == nil {
+			t = &reviewTable{objectType: typ, byPair: map[accessPair]*reviewLine{}}
+			byType[typ], tables = t, append(tables, t)
+		}
+		if !slices.Contains(t.permissions, r.Permission) {
+			t.permissions = append(t.permissions, r.Permission)
+		}
+		pair := accessPair{r.Subject, r.Object}
+		if t.byPair[pair] == nil {
+			t.byPair[pair] = &reviewLine{accessPair: pair}
+			t.lines = append(t.lines, t.byPair[pair])
+		}
+		t.byPair[pair].records = append(t.byPair[pair].records, r)
+	}
+	for _, t := range tables {
+		t.lines = slices.DeleteFunc(t.lines, func(l *reviewLine) bool {
+			return !slices.ContainsFunc(l.records, func(r *review.Record) bool { return containsText(r, filter) })
+		})
+		slices.SortFunc(t.lines, func(a, b *reviewLine) int {
+			return cmp.Or(strings.Compare(a.object, b.object), strings.Compare(a.subject, b.subject))
+		})
+	}
+	return slices.DeleteFunc(tables, func(t *reviewTable) bool { return len(t.lines) == 0 })
+}
+
+// containsText reports whether a field of r contains text, in any case.
+func containsText(r *review.Record, text string) bool {
+	if text == "" {
+		return true
+	}
+	fields := []string{r.Subject, r.Permission, r.Object, r.Decision, r.Note, r.Expires, r.Via, r.Paths, r.Author, r.Time, r.Reason}
+	return strings.Contains(strings.ToLower(strings.Join(fields, "\n")), strings.ToLower(text))
+}
+
+// record returns the record of a permission, or nil. l may be nil.
+func (l *reviewLine) record(permission string) *review.Record {
+	if l == nil {
+		return nil
+	}
+	for _, r := range l.records {
+		if r.Permission == permission {
+			return r
+		}
+	}
+	return nil
+}
+
+// cellMeanings explains the cells that a reader cannot guess.
+var cellMeanings = [][2]string{
+	{"if", "depends on a caveat"}, {"until", "expires"}, {"except", "denied in spite of a wildcard"},
+	{"failed", "the check has failed"}, {"?", "not known, because the review is incomplete"},
+}
+
+// cell returns the decision of a line on a permission. A subject without a record has the decision of its type's wildcard.
+func (t *reviewTable) cell(l *reviewLine, permission string, isComplete bool) string {
+	r := l.record(permission)
+	if r == nil && !isComplete {
+		return "?"
+	}
+	if typ, id, _ := strings.Cut(l.subject, ":"); r == nil && !strings.Contains(id, "#") {
+		r = t.byPair[accessPair{typ + ":" + tuple.Wildcard, l.object}].record(permission)
+	}
+	switch {
+	case r == nil:
+		return "-"
+	case r.Decision == graph.OutcomeConditional.String():
+		return "if"
+	case r.Decision == graph.OutcomeDenied.String():
+		return "except"
+	case r.Decision != graph.OutcomeAllowed.String():
+		return "failed"
+	case r.Expires != "":
+		return "until"
+	}
+	return "yes"
+}
+
+// A column is a heading followed by its cells.
+type column []string
+
+func (c column) width() (n int) {
+	for _, cell := range c {
+		n = max(n, utf8.RuneCountInString(cell))
+	}
+	return n + 2
+}
+
+// printReviewTables prints the tables and a legend. The caller must check w for errors.
+func printReviewTables(w io.Writer, tables []*reviewTable, scope pb.ReviewResponse_Scope, isComplete bool) {
+	isUsed := map[string]bool{}
+	var subtracted []string
+	for _, t := range tables {
+		objects, subjects := column{"OBJECT"}, column{"SUBJECT"}
+		for _, l := range t.lines {
+			objects, subjects = append(objects, l.object), append(subjects, l.subject)
+			for _, r := range l.records {
+				if name := t.objectType + "#" + r.Permission; strings.HasPrefix(r.Note, review.OnlySubtracted) && !slices.Contains(subtracted, name) {
+					subtracted = append(subtracted, name)
+				}
+			}
+		}
+		names := []column{objects, subjects}
+		switch scope {
+		case pb.ReviewResponse_SCOPE_OBJECT:
+			names = names[1:]
+		case pb.ReviewResponse_SCOPE_SUBJECT:
+			names = names[:1]
+		}
+		var decisions []column
+		for _, permission := range t.permissions {
+			c := column{permission}
+			for _, l := range t.lines {
+				c = append(c, t.cell(l, permission, isComplete))
+				isUsed[c[len(c)-1]] = true
+			}
+			decisions = append(decisions, c)
+		}
+		printColumns(w, names, decisions)
+	}
+	var legend []string
+	for _, m := range cellMeanings {
+		if isUsed[m[0]] {
+			legend = append(legend, m[0]+": "+m[1])
+		}
+	}
+	for _, name := range subtracted {
+		legend = append(legend, name+": "+review.OnlySubtracted)
+	}
+	if len(legend) > 0 {
+		fmt.Fprintf(w, "\n%s\n", strings.Join(legend, "\n"))
+	}
+}
+
+// printColumns prints as many tables as the decisions need. Each begins with the names.
+func printColumns(w io.Writer, names, decisions []column) {
+	for len(decisions) > 0 {
+		var columns []column
+		var widths []int
+		total := 0
+		for i, c := range slices.Concat(names, decisions) {
+			width := c.width()
+			total += width
+			if i > len(names) && total > tableWidth {
+				break
+			}
+			columns, widths = append(columns, c), append(widths, width)
+		}
+		decisions = decisions[len(columns)-len(names):]
+		fmt.Fprintln(w)
+		for row := range columns[0] {
+			var line strings.Builder
+			for i, c := range columns {
+				fmt.Fprintf(&line, "%-*s", widths[i], c[row])
+			}
+			fmt.Fprintln(w, strings.TrimRight(line.String(), " "))
+		}
+	}
+}
+
+// printPaths prints the paths of each line, with one tuple on a line. Permissions with the same paths share them.
+func printPaths(w io.Writer, tables []*reviewTable) {
+	for _, t := range tables {
+		for _, l := range t.lines {
+			var texts []string
+			permissions := map[string][]string{}
+			for _, r := range l.records {
+				for _, text := range pathTexts(r) {
+					if permissions[text] == nil {
+						texts = append(texts, text)
+					}
+					permissions[text] = append(permissions[text], r.Permission)
+				}
+			}
+			fmt.Fprintf(w, "\n%s on %s\n", l.subject, l.object)
+			for _, text := range texts {
+				fmt.Fprintf(w, "  %s%s\n", strings.Join(permissions[text], ", "), text)
+			}
+		}
+	}
+}
+
+// pathTexts returns a text for the note and for each path of r. Each is meant to follow the name of the permission.
+func pathTexts(r *review.Record) (texts []string) {
+	if r.Note != "" {
+		texts = append(texts, ": "+cli.OneLine(r.Note))
+	}
+	if r.Via == "" {
+		return texts
+	}
+	authors, times := strings.Split(r.Author, review.PathSeparator), strings.Split(r.Time, review.PathSeparator)
+	for i, path := range strings.Split(r.Paths, review.PathSeparator) {
+		switch path {
+		case review.MorePaths:
+			texts = append(texts, ": there may be more paths")
+			continue
+		case "":
+			texts = append(texts, ": as the object itself")
+			continue
+		}
+		var lines []string
+		for t := range strings.SplitSeq(path, " > ") {
+			if !slices.Contains(lines, t) {
+				lines = append(lines, t)
+			}
+		}
+		if r.Time != "" && i < min(len(authors), len(times)) && times[i] != "?" {
+			lines[0] += "\n      written by " + cli.OneLine(authors[i]) + " at " + times[i]
+		}
+		texts = append(texts, "\n    "+strings.Join(lines, "\n    "))
+	}
+	return texts
+}

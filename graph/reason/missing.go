@@ -1,0 +1,190 @@
+package reason
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Missing is a tuple that a subject lacks.
+type Missing struct {
+	Object tuple.Object
+	// Relations are alternatives: a tuple in one of them is enough. There is at least one.
+	Relations []string
+	// Subject is the question's subject or the wildcard of its type. It is zero if the relation accepts neither,
+	// as when an arrow has no tuple to follow.
+	Subject tuple.Subject
+}
+
+// Alternatives returns the text of each tuple that would do, or "type:id#relation" if m has no subject.
+func (m Missing) Alternatives() []string {
+	texts := make([]string, len(m.Relations))
+	for i, relation := range m.Relations {
+		texts[i] = m.Object.String() + "#" + relation
+		if m.Subject.Type != "" {
+			texts[i] += "@" + m.Subject.String()
+		}
+	}
+	return texts
+}
+
+// String returns a text such as "role:reviewer#can_edit@user:*" or "organization:acme#admin or #member for user:ann".
+func (m Missing) String() string {
+	last := len(m.Relations) - 1
+	if last == 0 {
+		return m.Alternatives()[0]
+	}
+	text := m.Object.String() + "#" + strings.Join(m.Relations[:last], ", #") + " or #" + m.Relations[last]
+	if m.Subject.Type != "" {
+		text += " for " + m.Subject.String()
+	}
+	return text
+}
+
+// isPersonal reports whether the tuple would name the question's subject.
+func (m Missing) isPersonal() bool { return m.Subject.Type != "" && !m.Subject.IsWildcard() }
+
+// maxMissing limits the tuples that one near miss lacks, and maxAlternatives the relations of each.
+const (
+	maxMissing      = 5
+	maxAlternatives = 8
+)
+
+// appendMissing returns the elements of both lists, each once, and changes neither list.
+func appendMissing(list, more []Missing) []Missing {
+	list = slices.Clip(list)
+	for _, m := range more {
+		isSame := func(other Missing) bool {
+			return other.Object == m.Object && other.Subject == m.Subject && slices.Equal(other.Relations, m.Relations)
+		}
+		if len(list) < maxMissing && !slices.ContainsFunc(list, isSame) {
+			list = append(list, m)
+		}
+	}
+	return list
+}
+
+// A lack is the nearest set of tuples that would make a denied step allow the subject. It has no tuples if none are
+// known, as when the subject is excluded.
+type lack struct {
+	tuples []Missing
+	// distance counts the tuples between the step's object and the furthest object that lacks one.
+	distance int
+	// isJoint is set if the tuples are below an intersection.
+	isJoint bool
+}
+
+// rank orders the lacks of a union's operands. Tuples that name the subject come first, then wildcards, and last the
+// tuples that would connect further objects. Among equals, the nearest and smallest comes first.
+func (l lack) rank() []int {
+	class := 3
+	switch {
+	case slices.ContainsFunc(l.tuples, Missing.isPersonal):
+		class = 0
+	case slices.ContainsFunc(l.tuples, func(m Missing) bool { return m.Subject.IsWildcard() }):
+		class = 1
+	case len(l.tuples) > 0:
+		class = 2
+	}
+	return []int{class, l.distance, len(l.tuples)}
+}
+
+// or returns the better of two alternatives. It merges two that differ only in their relations.
+func (l lack) or(other lack) lack {
+	order := slices.Compare(l.rank(), other.rank())
+	if order > 0 {
+		return other
+	}
+	if order < 0 || len(l.tuples) != 1 || l.tuples[0].Object != other.tuples[0].Object || l.tuples[0].Subject != other.tuples[0].Subject {
+		return l
+	}
+	merged := l.tuples[0]
+	for _, relation := range other.tuples[0].Relations {
+		if !slices.Contains(merged.Relations, relation) && len(merged.Relations) < maxAlternatives {
+			merged.Relations = append(slices.Clip(merged.Relations), relation)
+		}
+	}
+	l.tuples = []Missing{merged}
+	return l
+}
+
+// lackOf follows s, which belongs to object, down to the tuples that are missing.
+func (f *finder) lackOf(s *graph.Step, object tuple.Object) lack {
+	s = f.firstMention(s)
+	l, isKnown := f.lacks[s]
+	if isKnown || s.Outcome > graph.OutcomeDenied {
+		return l
+	}
+	if s.Relation != "" {
+		object = s.Object
+	}
+	switch s.Kind {
+	case graph.StepRelation, graph.StepPermission, graph.StepUnion:
+		if s.Kind == graph.StepRelation && !slices.ContainsFunc(s.Children, isExpression) {
+			l = f.lackInRelation(object, s.Relation)
+		}
+		for _, c := range s.Children {
+			l = l.or(f.lackOf(c, object))
+		}
+		if s.Kind == graph.StepRelation && len(l.tuples) == 0 {
+			l = f.lackInRelation(object, s.Relation)
+		}
+	case graph.StepExclusion:
+		l = f.lackOf(s.Children[0], object)
+	case graph.StepTuple:
+		for _, c := range s.Children {
+			l = f.lackOf(c, s.Tuple.Subject.Object())
+			l.distance++
+		}
+	case graph.StepIntersection, graph.StepAll:
+		l.isJoint = true
+		for _, c := range s.Children {
+			operand := f.lackOf(c, object)
+			l.tuples, l.distance = appendMissing(l.tuples, operand.tuples), max(l.distance, operand.distance)
+		}
+	case graph.StepArrow:
+		l = f.lackOfArrow(s, object)
+	}
+	if f.lacks == nil {
+		f.lacks = map[*graph.Step]lack{}
+	}
+	f.lacks[s] = l
+	return l
+}
+
+// isExpression reports whether a child of a relation is its expression, and not one of its tuples.
+func isExpression(s *graph.Step) bool {
+	return s.Kind != graph.StepTuple && (s.Text != "" || s.Relation != "")
+}
+
+// lackInRelation returns the tuple that would put the subject into a relation.
+func (f *finder) lackInRelation(object tuple.Object, relation string) lack {
+	m := Missing{Object: object, Relations: []string{relation}}
+	for _, subject := range []tuple.Subject{f.subject, {Type: f.subject.Type, ID: tuple.Wildcard}} {
+		canName := subject == f.subject || f.subject.Relation == ""
+		if canName && f.graph.HasShape(tuple.Key{Object: object, Relation: relation, Subject: subject}) {
+			m.Subject = subject
+			break
+		}
+	}
+	return lack{tuples: []Missing{m}}
+}
+
+// lackOfArrow returns the best lack of the objects that an arrow leads to. If there are several objects with an intersection,
+// they are usually other people's bindings. The arrow then lacks a tuple of its own, as it does if it has none.
+func (f *finder) lackOfArrow(s *graph.Step, object tuple.Object) (l lack) {
+	lacksTuple := len(s.Children) == 0
+	for _, c := range s.Children {
+		if below := f.lackOf(c, object); below.isJoint && len(s.Children) > 1 {
+			lacksTuple = true
+		} else {
+			l = l.or(below)
+		}
+	}
+	if end := strings.IndexAny(s.Text, "-."); lacksTuple && end > 0 {
+		l = l.or(lack{tuples: []Missing{{Object: object, Relations: []string{s.Text[:end]}}}})
+	}
+	return l
+}

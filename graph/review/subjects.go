@@ -1,0 +1,154 @@
+package review
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A Subject is one entry of a share dialog: all that one subject may do with the object of a review, and why.
+type Subject struct {
+	Subject tuple.Subject
+	// Tuples holds indexes into Review.Tuples: the subject's tuples on the object that have not expired.
+	Tuples []uint32
+	// Rows has a row for each permission that is not denied, even if only a wildcard gives it.
+	Rows []Row
+	// Remaining is what Rows would be without Tuples.
+	Remaining []Row
+}
+
+// addSubjects adds the subjects of a review with Question.BySubject. Those that it has added before an error are complete.
+func (b *builder) addSubjects(ctx context.Context) error {
+	found := subjectSet{limit: b.MaxRows, has: map[tuple.Subject]bool{}}
+	findErr := b.findSubjectsWithTuples(ctx, &found)
+	withTuples := len(found.list)
+	for i := 0; i < len(b.Permissions) && findErr == nil; i++ {
+		findErr = b.listSubjects(ctx, b.Permissions[i], b.Target, func(row Row) error { return b.addToSet(&found, row.Subject) })
+		if errors.As(findErr, new(*graph.LimitError)) {
+			b.out.Incomplete = fmt.Sprintf("the list of %s#%s for %s exceeded a limit", b.Permissions[i].Type, b.Permissions[i].Name, b.Target)
+			findErr = nil
+		}
+	}
+	if findErr != nil && !errors.Is(findErr, errFull) {
+		return findErr
+	}
+	for _, part := range [][]tuple.Subject{found.list[:withTuples], found.list[withTuples:]} {
+		if err := sortWithPauses(ctx, b, part, compareSubjects); err != nil {
+			return err
+		}
+	}
+	for _, subject := range found.list {
+		if err := b.addSubject(ctx, subject); err != nil {
+			return err
+		}
+	}
+	return findErr
+}
+
+func compareSubjects(x, y tuple.Subject) int {
+	return cmp.Or(strings.Compare(x.Type, y.Type), strings.Compare(x.ID, y.ID), strings.Compare(x.Relation, y.Relation))
+}
+
+// A subjectSet holds up to limit subjects, in the order in which they were added.
+type subjectSet struct {
+	limit int
+	list  []tuple.Subject
+	has   map[tuple.Subject]bool
+}
+
+// addToSet adds subject to s, or returns errFull.
+func (b *builder) addToSet(s *subjectSet, subject tuple.Subject) error {
+	switch {
+	case s.has[subject]:
+		return nil
+	case len(s.list) == s.limit:
+		return errFull
+	}
+	s.list, s.has[subject] = append(s.list, subject), true
+	return b.grow(rowBytes + len(subject.ID))
+}
+
+// findSubjectsWithTuples adds the subjects of the object's own tuples, whether or not they have access. It leaves out
+// objects of a type that can never have access, such as the folder of a document.
+func (b *builder) findSubjectsWithTuples(ctx context.Context, found *subjectSet) (err error) {
+	mayHaveAccess := map[string]bool{}
+	for _, p := range b.Permissions {
+		for _, typ := range b.graph.SubjectTypes(p.Type, p.Name) {
+			mayHaveAccess[typ] = true
+		}
+	}
+	pause := func() error { return b.pause(ctx) }
+	scanErr := b.view.Scan(tuple.Filter{Type: b.Target.Type, ID: b.Target.ID}, nil, pause, func(t tuple.Tuple) bool {
+		if b.counts(t) && (t.Subject.Relation != "" || mayHaveAccess[t.Subject.Type]) {
+			err = b.addToSet(found, t.Subject)
+		}
+		return err == nil
+	})
+	return cmp.Or(err, scanErr)
+}
+
+// counts reports whether t has not expired, and the schema allows it.
+func (b *builder) counts(t tuple.Tuple) bool {
+	return (t.Expires == 0 || t.Expires > b.Now) && b.graph.HasShape(t.Key())
+}
+
+// addSubject adds the entry of one subject.
+func (b *builder) addSubject(ctx context.Context, subject tuple.Subject) (err error) {
+	s := Subject{Subject: subject}
+	var hidden []graph.Override
+	for _, r := range b.graph.Schema().Definition(b.Target.Type).Relations {
+		key := tuple.Key{Object: b.Target.Object(), Relation: r.Name, Subject: subject}
+		if t, exists := b.view.Stored(key); exists && b.counts(t) {
+			s.Tuples, hidden = append(s.Tuples, b.indexOf(&t)), append(hidden, graph.Hide(key))
+		}
+	}
+	if s.Rows, err = b.rowsOf(ctx, subject, nil); err != nil {
+		return err
+	}
+	s.Remaining = s.Rows
+	if len(hidden) == 0 {
+		// The rows are shared here, but a response has them twice.
+		for i := range s.Rows {
+			b.bytes += s.Rows[i].bytes()
+		}
+	} else if s.Remaining, err = b.rowsOf(ctx, subject, hidden); err != nil {
+		return err
+	}
+	b.out.Subjects = append(b.out.Subjects, s)
+	return b.grow(0)
+}
+
+// rowsOf checks each permission for a subject, without the hidden tuples. It returns the rows that are not denied.
+func (b *builder) rowsOf(ctx context.Context, subject tuple.Subject, hidden []graph.Override) (rows []Row, err error) {
+	for _, p := range b.Permissions {
+		q := b.checkOf(subject, p.Name, b.Target.Object())
+		q.Overrides, q.Shared = slices.Concat(b.Overrides, hidden), nil
+		a, checkErr := b.graph.Check(ctx, b.view, q)
+		if checkErr != nil && !reason.IsQuestionError(checkErr) {
+			return nil, checkErr
+		}
+		if err := b.pause(ctx); err != nil {
+			return nil, err
+		}
+		if checkErr == nil && a.Decision == graph.Denied {
+			continue
+		}
+		row := newRow(subject, p.Name, q.Object, graph.Listed{Decision: a.Decision, Missing: a.Missing, Err: checkErr})
+		err = b.completeRow(&row)
+		if err == nil && checkErr == nil {
+			err = b.addPaths(ctx, &row, q)
+		}
+		if err != nil {
+			return nil, err
+		}
+		rows = append(rows, row)
+	}
+	return rows, nil
+}
