@@ -1,0 +1,79 @@
+// Documents and folders: what a user sees, what they may do with each row, and moving a folder.
+
+import { PembaError } from "@pemba-authz/client";
+import { checkAll, context, find, pemba, Refusal, requireAll, validName, type Routes } from "./access.js";
+import { documents, folders, nameOf, projects, type Document } from "./database.js";
+import * as policy from "./policy.js";
+
+const PAGE_SIZE = 50;
+
+/** Tells pemba about the rows of the database. A real product does this whenever it inserts one. */
+export async function writeRows(): Promise<void> {
+  const touch = [
+    ...[...folders.values()].map(({ id, project }) => policy.folderProjectTuple(id, policy.projectSubject(project))),
+    ...[...documents.values()].flatMap(({ id, project, folder, author }) => [
+      policy.documentProjectTuple(id, policy.projectSubject(project)),
+      policy.documentAuthorTuple(id, policy.userSubject(author)),
+      ...(folder ? [policy.documentFolderTuple(id, policy.folderSubject(folder))] : []),
+    ]),
+  ];
+  await pemba.write({ touch });
+}
+
+const byName = (a: Document, b: Document) => a.name.localeCompare(b.name) || a.id.localeCompare(b.id);
+
+export const documentRoutes: Routes = {
+  // The database searches and sorts. pemba keeps the rows that the user may read, and then decides all their buttons in one batch.
+  async "GET /documents"({ user, param }) {
+    const matches = [...documents.values()]
+      .filter((d) => d.name.toLowerCase().includes(param("text").toLowerCase()) && (!param("folder") || d.folder === param("folder")))
+      .sort(byName);
+    const { rows } = await pemba.search(policy.documentReadObjects(user, context), {
+      rows: ({ after, limit }) => matches.filter((d) => !after || byName(d, after) > 0).slice(0, limit),
+      id: (d: Document) => d.id,
+      pageSize: PAGE_SIZE,
+    });
+    const actions = [policy.documentEditCheck, policy.documentShareCheck, policy.documentDeleteCheck];
+    const allowed = await checkAll(rows.flatMap(({ id }) => actions.map((check) => check(id, user, context))));
+    return rows.map((d, i) => {
+      const [edit, share, remove] = allowed.slice(i * actions.length);
+      const place = [projects.get(d.project), d.folder && folders.get(d.folder)?.name].filter(Boolean).join(" / ");
+      return { id: d.id, name: d.name, place, author: nameOf(policy.userSubject(d.author)), may: { edit, share, delete: remove } };
+    });
+  },
+
+  async "PUT /document"({ user, param }) {
+    const document = find(documents, param("id"));
+    await requireAll(policy.documentEditCheck(document.id, user, context));
+    document.name = validName(param("name"));
+  },
+
+  async "DELETE /document"({ user, param }) {
+    const { id } = find(documents, param("id"));
+    await requireAll(policy.documentDeleteCheck(id, user, context));
+    await pemba.deleteMatching({ type: policy.DOCUMENT_TYPE, id });
+    documents.delete(id);
+  },
+
+  async "GET /folders"({ user }) {
+    const all = [...folders.values()];
+    const allowed = await checkAll(all.flatMap(({ id }) => [policy.folderReadCheck(id, user), policy.folderManageCheck(id, user)]));
+    return all.map((f, i) => ({ ...f, project: projects.get(f.project), mayMove: allowed[2 * i + 1] })).filter((_, i) => allowed[2 * i]);
+  },
+
+  // The application does not look for cycles. The relation is acyclic, so pemba refuses them, even if two moves race.
+  async "PUT /folder"({ user, param }) {
+    const folder = find(folders, param("id"));
+    const parent = param("parent") ? find(folders, param("parent")) : undefined;
+    await requireAll(policy.folderManageCheck(folder.id, user), ...(parent ? [policy.folderEditCheck(parent.id, user)] : []));
+    if (parent && parent.project !== folder.project) throw new Refusal(400, "A folder must stay in its project.");
+    try {
+      if (parent) await pemba.write({ replace: [policy.folderParentTuple(folder.id, policy.folderSubject(parent.id))] });
+      else await pemba.deleteMatching({ type: policy.FOLDER_TYPE, id: folder.id, relation: policy.FOLDER_PARENT_RELATION });
+    } catch (error) {
+      const isCycle = error instanceof PembaError && error.reason === "ACYCLIC_RELATION";
+      throw isCycle ? new Refusal(409, "A folder cannot be moved into itself, or into a folder that it contains.") : error;
+    }
+    folder.parent = parent?.id;
+  },
+};

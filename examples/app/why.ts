@@ -1,0 +1,57 @@
+// "Why can't I?" turns the reason for a denial into the words of the product.
+
+import type { Check, wire } from "@pemba-authz/client";
+import { context, find, pemba, requireAll, type Request, type Routes } from "./access.js";
+import { documents, folders, nameOf, ORGANIZATION } from "./database.js";
+import * as policy from "./policy.js";
+
+const documentActions = new Map([["edit", policy.documentEditCheck], ["share", policy.documentShareCheck], ["delete", policy.documentDeleteCheck]]);
+
+/** Returns the check to explain. A reason reveals something about the object, so the user must be able to see that. */
+async function checkOf({ user, param }: Request): Promise<Check> {
+  if (param("document")) {
+    const { id } = find(documents, param("document"));
+    await requireAll(policy.documentReadCheck(id, user, context));
+    return find(documentActions, param("action"))(id, user, context);
+  }
+  if (param("folder")) {
+    const { id } = find(folders, param("folder"));
+    await requireAll(policy.folderReadCheck(id, user));
+    return policy.folderManageCheck(id, user);
+  }
+  return policy.organizationDefineRoleCheck(ORGANIZATION, user);
+}
+
+const either = new Intl.ListFormat("en", { type: "disjunction" });
+
+/** Describes a tuple that is missing. Its text has the form "type:id#relation@subject", and " or " separates alternatives. */
+function describeMissing(text: string): string {
+  const alternatives = text.split(" or ").map((tuple) => tuple.match(/^([^:]+):([^#]+)#([^@]+)/)!);
+  const [, type, id] = alternatives[0];
+  const [name, relations] = [nameOf({ type, id }), alternatives.map((match) => match[3])];
+  if (type === policy.ROLE_TYPE) return `Your role “${name}” does not include “${relations[0].replace("can_", "")}”.`;
+  if (type === policy.PLAN_TYPE) return "Your organization's plan does not include this feature.";
+  if (relations.includes(policy.ORGANIZATION_MEMBER_RELATION)) return `You are not a member of ${name}.`;
+  return `You are not ${/^[aeiou]/.test(relations[0]) ? "an" : "a"} ${either.format(relations)} of “${name}”.`;
+}
+
+/** Describes one way in which the user nearly has access. */
+function describe({ grantedBy, cancelledBy, missing }: wire.ReasonAccess): string[] {
+  const bans = cancelledBy.map((path) => path.tuples[0].tuple!);
+  const expired = grantedBy.flatMap((path) => path.tuples).filter((step) => step.expired);
+  return [
+    ...bans.map((ban) => (ban.relation === policy.ORGANIZATION_SUSPENDED_RELATION ? "Your account is suspended." : `${nameOf(ban.object!)} is frozen.`)),
+    ...expired.map((step) => `Your access ended on ${step.tuple!.expires!.slice(0, 10)}.`),
+    ...missing.map(describeMissing),
+  ];
+}
+
+export const whyRoutes: Routes = {
+  async "GET /why"(request) {
+    const { allowed, error, details } = await pemba.explain(await checkOf(request));
+    if (error) throw error;
+    if (allowed) return ["You can do this now. Reload the page."];
+    const sentences = [...new Set(details.reason!.access.flatMap(describe))];
+    return sentences.length > 0 ? sentences : ["Nobody has given you this permission."];
+  },
+};
