@@ -1,10 +1,12 @@
 package authz
 
 import (
+	"cmp"
 	"fmt"
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -23,7 +25,7 @@ func TestAcyclic_HoldsForDeclarationsWritesPreviewsAndQuestions(t *testing.T) {
 	wantParts(t, w.constrain(directories, &Constraints{Single: directoryConstraints.Single}), "ok")
 	closing := harness.Must(tuple.ParseTuple("dir:a#parent@dir:b"))
 	w.touch("dir:b#parent@dir:a", "dir:b#owner@user:ann", closing.String())
-	wantParts(t, w.constrain(directories, &directoryConstraints), "CONSTRAINT_BROKEN", "dir#parent cannot become acyclic", "dir:b#parent@dir:a")
+	wantParts(t, w.constrain(directories, &directoryConstraints), "CONSTRAINT_BROKEN", "dir#parent cannot become acyclic", "through dir:a#parent@dir:b")
 
 	tenant := w.openFor(t.Context())
 	harness.Must(tenant.Write(t.Context(), ann, WriteRequest{Updates: []Update{{Op: Delete, Tuple: closing}}}))
@@ -40,6 +42,42 @@ func TestAcyclic_HoldsForDeclarationsWritesPreviewsAndQuestions(t *testing.T) {
 	question := Question{Object: closing.Object, Permission: "view", Subject: second.Subject}
 	_, err = tenant.Check(t.Context(), CheckRequest{Question: question, Contextual: []tuple.Tuple{closing}})
 	wantParts(t, reasonOf(t, err)+" "+err.Error(), "ACYCLIC_RELATION")
+}
+
+// chainOf returns the tuples that put each of n directories into the one before it.
+func chainOf(n int) (tuples []string) {
+	for i := range n {
+		tuples = append(tuples, fmt.Sprintf("dir:%d#parent@dir:%d", i+1, i))
+	}
+	return tuples
+}
+
+// Moves can make a chain longer than a write follows, so pemba must take such data back.
+func TestAcyclic_DeclarationsAndRestoresFollowChainsOfAnyLength(t *testing.T) {
+	const n = 3 * store.MaxFollowed
+	for want, tuples := range map[string][]string{"ok": chainOf(n), "CONSTRAINT_BROKEN": append(chainOf(n), fmt.Sprintf("dir:0#parent@dir:%d", n))} {
+		w, ctx := newWorld(t), t.Context()
+		w.schema(directories)
+		w.touch(tuples...)
+		wantParts(t, w.constrain(directories, &directoryConstraints), want)
+
+		if err := w.BeginRestore(ctx, ann, RestoreRequest{Tenant: "old", Source: "s", Schema: directories, Constraints: directoryConstraints}); err != nil {
+			t.Fatal(err)
+		}
+		i := harness.Must(w.Import(ctx, ann, "old", ImportRequest{ID: "s", Restoring: true}))
+		if err := i.Add(ctx, uint64(len(tuples)), tuplesOf(updates(t, Touch, tuples...))); err != nil {
+			t.Fatal(err)
+		}
+		harness.Must(i.Next(ctx))
+		i.Close()
+		_, reason := w.finishRestore("s", len(tuples))
+		wantParts(t, cmp.Or(reason, "ok"), want)
+		if reason == "" {
+			restored := harness.Must(w.Tenant(ctx, "old"))
+			_, err := restored.Write(ctx, ann, WriteRequest{Updates: updates(t, Touch, "dir:0#parent@dir:1")})
+			wantParts(t, reasonOf(t, err), "ACYCLIC_RELATION")
+		}
+	}
 }
 
 func TestRemedies_KeepTheConstraints(t *testing.T) {
@@ -79,4 +117,19 @@ definition box {
 	if len(listed) != 1 {
 		t.Errorf("got %s, want only open", fmt.Sprint(listed))
 	}
+	for private, want := range map[string]string{"": "[open]", "box#_reach": "[_reach open]"} {
+		request := PreviewRequest{Updates: updates(t, Touch, "firm:f#chief@user:jon"), PrivatePermission: private}
+		var got []string
+		for _, p := range harness.Must(w.openFor(t.Context()).PreviewWrite(t.Context(), request, time.Minute)).Impact.Permissions {
+			if p.Type == "box" {
+				got = append(got, p.Name)
+			}
+		}
+		if fmt.Sprint(got) != want {
+			t.Errorf("got an impact on %v, want %s", got, want)
+		}
+	}
+	misspelled := PreviewRequest{Updates: updates(t, Touch, "firm:f#chief@user:jon"), PrivatePermission: "box#_raech"}
+	_, err := w.openFor(t.Context()).PreviewWrite(t.Context(), misspelled, time.Minute)
+	wantParts(t, reasonOf(t, err), "INVALID_FIELD")
 }

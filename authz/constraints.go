@@ -178,8 +178,8 @@ func checkSingle(ctx context.Context, t *task, v store.View, single store.Single
 
 // checkAcyclic is like checkSingle, for the acyclic relations among single.
 func checkAcyclic(ctx context.Context, t *task, v store.View, single store.SingleRelations, since uint64) error {
-	found, code, err := v.NotAcyclic(single, since, t.pauser(ctx))
-	if err != nil || code == store.OK {
+	found, isFound, err := v.NotAcyclic(single, since, t.pauser(ctx))
+	if err != nil || !isFound {
 		return err
 	}
 	relation := found.Object.Type + "#" + found.Relation
@@ -189,11 +189,8 @@ func checkAcyclic(ctx context.Context, t *task, v store.View, single store.Singl
 		Fix:      "delete or replace one of its tuples first",
 		Metadata: map[string]string{"constraint": "acyclic " + relation},
 	}
-	if code == store.CodeTooDeep {
-		e.Message = fmt.Sprintf("%s cannot become acyclic, because more than %s tuples lead upwards from an object", relation, graph.Thousands(store.MaxFollowed))
-	}
 	if RightsOf(ctx).May(ScopeRead) {
-		e.Message += ", beginning with " + shorten(found.String())
+		e.Message += " through " + shorten(found.String())
 	}
 	return e
 }
@@ -230,6 +227,17 @@ func (tn *Tenant) requireSingle(ctx context.Context, v store.View, change constr
 		return nil, err
 	}
 	return []store.Precondition{{Kind: store.PreSingle, Since: newer.Revision()}}, nil
+}
+
+// requireNoCycles returns an error if the tuples of v break its acyclic relations. Apply does not look at those during a restore.
+func (tn *Tenant) requireNoCycles(ctx context.Context, v store.View) error {
+	single := v.SingleRelations()
+	if !single.HasAcyclic() {
+		return nil
+	}
+	t := &task{scheduler: tn.service.scheduler}
+	defer t.release()
+	return checkAcyclic(ctx, t, v, single, 0)
 }
 
 // refusedUpdate returns the error for the update with this index and tuple, which a single or acyclic relation refuses.

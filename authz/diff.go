@@ -46,6 +46,8 @@ type DiffSchemaRequest struct {
 	Consistency Consistency
 	// Impact is the time to spend on finding who gains or loses access. Zero skips that search.
 	Impact time.Duration
+	// PrivatePermission is as in PreviewRequest.
+	PrivatePermission string
 	// Constraints and AllowUnusedValues have the same meaning as in WriteSchemaRequest.
 	Constraints       *Constraints
 	AllowUnusedValues bool
@@ -124,7 +126,11 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	d.Text = text.String()
 	// A tenant without a schema has no tuples, so nobody's access changes.
 	if r.Impact > 0 && current != nil {
-		d.Impact, err = tn.compare(ctx, v, t, r.Impact, impact.Question{Old: current, New: next, Changes: d.Changes})
+		private, err := privateMember(r.PrivatePermission, current, next)
+		if err != nil {
+			return nil, err
+		}
+		d.Impact, err = tn.compare(ctx, v, t, r.Impact, impact.Question{Old: current, New: next, Changes: d.Changes, Relation: private})
 		if err != nil {
 			return nil, err
 		}

@@ -14,8 +14,8 @@ type Draft struct {
 	Warnings []Warning
 	// Formatted is the schema in canonical layout. It is empty after a syntax error.
 	Formatted string
-	// Types is set if the schema is valid and its description has at most maxDraftBytes.
-	Types []*Definition
+	// Schema is set if the schema is valid and its description has at most maxDraftBytes.
+	Schema *ParsedSchema
 	// Caveats holds the names of the caveats, if the schema is valid.
 	Caveats []string
 }
@@ -53,7 +53,7 @@ func describeDraft(ctx context.Context, pause schema.Pauser, reserve reserveFunc
 		return nil, err
 	}
 	if fitsInDraft(ast.Definitions) {
-		d.Types = ast.Definitions
+		d.Schema = ast
 	}
 	for _, c := range ast.Caveats {
 		d.Caveats = append(d.Caveats, c.Name)
@@ -61,12 +61,12 @@ func describeDraft(ctx context.Context, pause schema.Pauser, reserve reserveFunc
 	return d, nil
 }
 
-// maxDraftBytes limits the size of Draft.Types. With partials, a short text can declare a hundred
+// maxDraftBytes limits the size of the description of Draft.Schema. With partials, a short text can declare a hundred
 // times its own size.
 const maxDraftBytes = 1 << 20
 
 // fitsInDraft reports whether a description of the types has at most maxDraftBytes.
-func fitsInDraft(types []*Definition) bool {
+func fitsInDraft(types []*schema.Definition) bool {
 	size := 0
 	for _, d := range types {
 		for _, r := range d.Relations {

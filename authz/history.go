@@ -32,16 +32,15 @@ func (s Schemas) Read(ctx context.Context, c Consistency) (SchemaText, error) {
 	return SchemaText{Source: string(text), Constraints: constraints, Token: tn.log.token(v)}, err
 }
 
-// A Definition is an object type of a schema.
-type Definition = schema.Definition
+// A ParsedSchema holds the types and caveats of a schema.
+type ParsedSchema = schema.Schema
 
-// Definitions returns the object types of the schema in force at a view that satisfies c. They
-// are shared: do not modify them.
-func (s Schemas) Definitions(ctx context.Context, c Consistency) (types []*Definition, token string, err error) {
+// Describe returns the schema in force at a view that satisfies c. It is shared: do not modify it.
+func (s Schemas) Describe(ctx context.Context, c Consistency) (parsed *ParsedSchema, token string, err error) {
 	tn := s.tenant
 	v, g, err := tn.viewAndGraph(ctx, c)
 	if err != nil {
 		return nil, "", err
 	}
-	return g.Schema().Definitions, tn.log.token(v), nil
+	return g.Schema(), tn.log.token(v), nil
 }

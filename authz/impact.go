@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
@@ -30,6 +31,8 @@ type PreviewRequest struct {
 	Updates []Update
 	// AllowOlderModels is as in WriteRequest.
 	AllowOlderModels bool
+	// PrivatePermission optionally names a private permission that the impact includes, as TYPE#NAME.
+	PrivatePermission string
 }
 
 // A WritePreview describes what a write would change.
@@ -67,6 +70,10 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	}
 	out := &WritePreview{Token: tn.log.token(v)}
 	q := impact.Question{Old: g, New: g}
+	q.Relation, err = privateMember(r.PrivatePermission, g)
+	if err != nil {
+		return nil, err
+	}
 	reading, err := tn.log.readClock(ctx)
 	if err != nil {
 		return nil, err
@@ -115,6 +122,20 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	}
 	out.Impact.Permissions = slices.DeleteFunc(out.Impact.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })
 	return out, nil
+}
+
+// privateMember returns the private permission TYPE#NAME, which one of the graphs must have. An empty text names none.
+func privateMember(text string, graphs ...*graph.Graph) (impact.Member, error) {
+	typ, name, _ := strings.Cut(text, "#")
+	hasIt := func(g *graph.Graph) bool {
+		d := g.Schema().Definition(typ)
+		return d != nil && d.Relation(name) != nil && g.Schema().IsPrivate(d.Relation(name))
+	}
+	if text != "" && !slices.ContainsFunc(graphs, hasIt) {
+		return impact.Member{}, &Error{Reason: apierr.InvalidField, Field: "private_permission", Value: truncate(text),
+			Message: "the schema has no such private permission", Fix: `name one as TYPE#NAME, such as "document#_edit_access"`}
+	}
+	return impact.Member{Type: typ, Name: name}, nil
 }
 
 // addUnknown adds the object and the subject of key to p.Unknown, if they appear in no tuple.

@@ -198,6 +198,9 @@ func (s *Service) FinishRestore(ctx context.Context, by Caller, r RestoreEnd) (t
 		return "", &Error{Reason: apierr.RestoreIncomplete, Field: "tuples", Value: fmt.Sprint(r.Tuples),
 			Message: fmt.Sprintf("the restored tenant has %d tuples instead of %d", tuples, r.Tuples), Fix: "import all tuples, then finish the restore"}
 	}
+	if err := closed.requireNoCycles(ctx, v); err != nil {
+		return "", err
+	}
 	out, err := tn.log.propose(ctx, store.Command{
 		Kind: store.KindOpenTenant, Tenant: tn.name.stored, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason,
 	})

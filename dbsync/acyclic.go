@@ -39,28 +39,44 @@ func (c *Comparison) keepAcyclic(r *rules, reader *rowReader) error {
 		}
 	}
 	c.dropCycles(r, h, missing)
-	c.deferRevocations(store.NewHierarchy(r.single, stored))
+	c.deferReversals(r, store.NewHierarchy(r.single, stored))
 	return nil
 }
 
-// deferRevocations makes each missing tuple wait with the grants if it closes a cycle until they are written. Otherwise
-// its refusal would stop all revocations while grants are held back. h has no changes yet.
-func (c *Comparison) deferRevocations(h *store.Hierarchy) {
+// deferReversals finds the missing tuples that may close a cycle with a surplus one, as when a parent and its child change places.
+// They are written last. It follows the order of a plan, and assumes the worst wherever that is not known. h has no changes yet.
+func (c *Comparison) deferReversals(r *rules, h *store.Hierarchy) {
+	fits := func(d *Difference) bool {
+		_, code := h.Follow(d.Tuple)
+		if code == store.OK {
+			h.Put(d.Tuple)
+		}
+		return code == store.OK
+	}
+	var revocations, others []*Difference
+	for i := range c.Differences {
+		switch d := &c.Differences[i]; {
+		case d.Kind != Missing || !r.isAcyclic(&d.Tuple):
+			// It cannot close a cycle.
+		case d.isRevocation:
+			// It may be written before any deletion.
+			d.isLast = !fits(d)
+			revocations = append(revocations, d)
+		default:
+			others = append(others, d)
+		}
+	}
 	for i := range c.Differences {
 		if d := &c.Differences[i]; d.Kind == Surplus && d.isRevocation {
 			h.Delete(d.Tuple)
 		}
 	}
-	for i := range c.Differences {
-		d := &c.Differences[i]
-		if d.Kind != Missing || !d.isRevocation {
-			continue
-		}
-		if _, code := h.Follow(d.Tuple); code == store.OK {
-			h.Put(d.Tuple)
-		} else {
-			d.isRevocation = false
-		}
+	for _, d := range revocations {
+		// If it needs a deletion that gives access, it must wait whenever the grants do. Its refusal would stop all revocations.
+		d.isRevocation = !d.isLast || fits(d)
+	}
+	for _, d := range others {
+		d.isLast = !fits(d)
 	}
 }
 

@@ -1,6 +1,8 @@
 package dbsync
 
 import (
+	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -42,4 +44,56 @@ func TestCompare_TakesARowThatClosesACycleForABadRow(t *testing.T) {
 		t.Errorf("got the missing tuples %v, want %v, from the top down", missing, want)
 	}
 	harness.Must(harness.Must(newPlan(t.Context(), c, comparison.Differences, bulk.Config{})).Write(t.Context()))
+}
+
+func TestPlan_ReversesAcyclicRelationsInSeveralWrites(t *testing.T) {
+	const seed, dirs = 5, 6
+	r := rand.New(rand.NewPCG(seed, 0))
+	c := openNode(t)
+	// The relations give access, take it away, and do both.
+	relations := []string{"dir#grants", "dir#bans", "dir#both"}
+	harness.Must(c.WriteSchema(t.Context(), client.WriteSchemaRequest{
+		Schema: `definition user {}
+			definition dir {
+				relation grants: dir
+				relation bans: dir
+				relation both: dir
+				relation member: user
+				permission view = (grants->member + both->member) - (bans->member + both->member)
+			}`,
+		Constraints: &client.Constraints{Single: relations, Acyclic: relations},
+	}))
+	var shapes []tuple.Shape
+	for _, name := range []string{"grants", "bans", "both"} {
+		shapes = append(shapes, harness.Must(tuple.ParseTuple("dir:a#"+name+"@dir:b")).Shape())
+	}
+	for round := range 40 {
+		// Each tuple leads to a directory that comes earlier in a new random order.
+		var rows []tuple.Tuple
+		order := r.Perm(dirs)
+		for i := 1; i < dirs; i++ {
+			for _, shape := range shapes {
+				if r.IntN(2) == 0 {
+					rows = append(rows, harness.Must(tuple.ParseTuple(fmt.Sprintf("dir:%d#%s@dir:%d", order[i], shape.Relation, order[r.IntN(i)]))))
+				}
+			}
+		}
+		list := func(yield func(tuple.Tuple, error) bool) {
+			for _, row := range rows {
+				if !yield(row, nil) {
+					return
+				}
+			}
+		}
+		// Every other round writes the revocations first, as a sync does while a bad row holds back the grants.
+		for _, h := range []hold{holdGrants, holdNothing}[round%2:] {
+			comparison := harness.Must(CompareList(t.Context(), c, shapes, list))
+			wantLines(t, "bad rows", comparison.BadRows)
+			plan := harness.Must(newPlan(t.Context(), c, comparison.writable(h), bulk.Config{BatchSize: 2}))
+			if _, err := plan.Write(t.Context()); err != nil {
+				t.Fatalf("seed %d, round %d: %v, with the differences %v", seed, round, err, comparison.Differences)
+			}
+		}
+		wantLines(t, "differences", harness.Must(CompareList(t.Context(), c, shapes, list)).Differences)
+	}
 }

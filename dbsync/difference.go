@@ -36,6 +36,8 @@ type Difference struct {
 	hasExpired bool
 	// needsConsent says that the difference is one of too many deletions.
 	needsConsent bool
+	// isLast says that Tuple may close a cycle until the other differences are repaired.
+	isLast bool
 
 	// Tuple is the source's tuple, or pemba's if Kind is Surplus.
 	Tuple tuple.Tuple
@@ -67,5 +69,5 @@ func (d Difference) update() bulk.Update {
 	if d.Kind == Surplus {
 		return bulk.Update{Op: client.Delete, Tuple: tuple.Tuple{Object: d.Tuple.Object, Relation: d.Tuple.Relation, Subject: d.Tuple.Subject}}
 	}
-	return bulk.Update{Op: client.Touch, Tuple: d.Tuple}
+	return bulk.Update{Op: client.Touch, Tuple: d.Tuple, IsLast: d.isLast}
 }

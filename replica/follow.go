@@ -249,7 +249,7 @@ type snapshotLoader struct {
 
 func newSnapshotLoader(maxBytes int64) *snapshotLoader {
 	reader, writer := io.Pipe()
-	l := &snapshotLoader{pipe: writer, store: store.New(store.Options{MaxRestored: maxBytes}), result: make(chan error, 1)}
+	l := &snapshotLoader{pipe: writer, store: store.New(store.Options{MaxRestored: maxBytes, IsReplica: true}), result: make(chan error, 1)}
 	go func() {
 		err := l.store.Restore(reader)
 		// If err is nil, further writes fail with io.ErrClosedPipe.

@@ -35,3 +35,30 @@ func TestReplica_FollowsSingleRelations(t *testing.T) {
 		t.Errorf("got %v, want an answer once the relation is no longer single", err)
 	}
 }
+
+// The replica must copy the types in the middle of a chain, although the schema names none of their permissions.
+func TestReplica_FollowsChainsAndAcyclicRelations(t *testing.T) {
+	w := newWorld(t)
+	parents := []string{"dir#parent"}
+	harness.Must(w.WriteSchema(within(t), client.WriteSchemaRequest{Constraints: &client.Constraints{Single: parents, Acyclic: parents}, Schema: `
+		use chained_arrows
+		definition user {}
+		definition firm { relation chief: user }
+		definition site { relation owner: firm }
+		definition dir {
+			relation parent: dir
+			relation place: site
+			permission open = place->owner->chief + parent->open
+		}`}))
+	r := w.open(Config{Permissions: []string{"dir#open"}})
+	awaitToken(t, r, w.touch("firm:f#chief@user:ida", "site:s#owner@firm:f", "dir:top#place@site:s", "dir:sub#parent@dir:top"))
+	q := ask(t, "dir:sub#open@user:ida", client.Consistency{})
+	if answer, err := r.Check(within(t), q); err != nil || answer.Decision != client.Allowed {
+		t.Errorf("got %v, %v, want access through the chain", answer, err)
+	}
+	q.Contextual = []tuple.Tuple{parse(t, "dir:top#parent@dir:sub")}
+	_, err := r.Check(within(t), q)
+	if e, ok := errors.AsType[*client.Error](err); !ok || e.Reason != client.ReasonAcyclicRelation {
+		t.Errorf("got %v, want the refusal of a cycle", err)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/internal/system/pace"
+	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -234,36 +235,77 @@ func (v View) checkAcyclic(updates []Update, pause func() error) (index int, cod
 	return 0, OK, err
 }
 
-// NotAcyclic returns a tuple of v that Apply would refuse as a new tuple of the acyclic relations, with CodeCycle
-// or CodeTooDeep. The relations must be single in v. since and pause are as for NotSingle.
-func (v View) NotAcyclic(single SingleRelations, since uint64, pause func() error) (found tuple.Tuple, code Code, err error) {
-	syms := v.g.syms
-	a := &ancestry[ObjectID]{appendParents: func(parents []ObjectID, object ObjectID) []ObjectID {
-		typ, _ := v.g.objectName(object)
-		for _, shape := range v.g.rowsOf(object, forward, tuple.Filter{Type: syms.Name(typ)}) {
-			if !single.IsAcyclic(syms.Name(typ), syms.Name(syms.Shape(shape).Relation)) {
-				continue
-			}
-			if it := v.Forward(object, shape); it.Next() {
-				parents = append(parents, it.Version().Subject)
-			}
-		}
-		return parents
-	}}
+// NotAcyclic returns a tuple of v that lies on a cycle of the acyclic relations, which must be single in v. since and pause
+// are as for NotSingle. Unlike Apply, it follows any number of tuples, because moves can make a chain as long as they like.
+func (v View) NotAcyclic(single SingleRelations, since uint64, pause func() error) (found tuple.Tuple, isFound bool, err error) {
+	s := &cycleSearch{view: v, single: single, pause: pause}
 	for t, err := range v.inRelations(single.IsAcyclic, v.lastRefAt(since), pause) {
 		if err == nil {
-			err = pause()
+			found, isFound, err = s.from(v.FindObject(v.g.syms.Lookup(t.Object.Type), t.Object.ID))
 		}
-		if err != nil {
-			return found, OK, err
-		}
-		object := v.FindObject(syms.Lookup(t.Object.Type), t.Object.ID)
-		_, code = a.follow(object, v.FindObject(syms.Lookup(t.Subject.Type), t.Subject.ID))
-		if code != OK {
-			return t, code, nil
+		if isFound || err != nil {
+			return found, isFound, err
 		}
 	}
-	return found, OK, nil
+	return found, false, nil
+}
+
+// A cycleSearch is a depth-first search upwards. It enters each object once, however often it is started.
+type cycleSearch struct {
+	view   View
+	single SingleRelations
+	pause  func() error
+	// The objects that have been entered but not left are the current path.
+	entered, left objectBits
+	// stack holds the objects to enter, and those of the path.
+	stack []ObjectID
+	steps uint32
+}
+
+// from returns a tuple that closes a cycle above an object.
+func (s *cycleSearch) from(object ObjectID) (found tuple.Tuple, isFound bool, err error) {
+	g := s.view.g
+	for s.stack = append(s.stack[:0], object); len(s.stack) > 0; {
+		s.steps++
+		if err := pauseAt(s.steps, s.pause); err != nil {
+			return found, false, err
+		}
+		top := s.stack[len(s.stack)-1]
+		if s.entered.has(top) {
+			s.left.add(top)
+			s.stack = s.stack[:len(s.stack)-1]
+			continue
+		}
+		s.entered.add(top)
+		sym, _ := g.objectName(top)
+		typ := g.syms.Name(sym)
+		for _, shape := range g.rowsOf(top, forward, tuple.Filter{Type: typ}) {
+			it := s.view.Forward(top, shape)
+			if !s.single.IsAcyclic(typ, g.syms.Name(g.syms.Shape(shape).Relation)) || !it.Next() {
+				continue
+			}
+			if parent := it.Version().Subject; !s.entered.has(parent) {
+				s.stack = append(s.stack, parent)
+			} else if !s.left.has(parent) {
+				return s.view.Tuple(it.Version()), true, nil
+			}
+		}
+	}
+	return found, false, nil
+}
+
+// objectBits is a set that has a bit for each object ID.
+type objectBits []uint64
+
+func (s *objectBits) has(id ObjectID) bool {
+	return int(id/64) < len(*s) && (*s)[id/64]&(1<<(id%64)) != 0
+}
+
+func (s *objectBits) add(id ObjectID) {
+	for int(id/64) >= len(*s) {
+		*s = append(*s, 0)
+	}
+	(*s)[id/64] |= 1 << (id % 64)
 }
 
 // A liveHierarchy is the Hierarchy of Apply. It works with IDs, and finds tuples without passing dead versions.
@@ -275,61 +317,84 @@ type liveHierarchy struct {
 	changed map[liveRow]ObjectID
 	// newIDs numbers the objects that the store does not know yet, and newTypes holds their types.
 	newIDs   map[tuple.Object]ObjectID
-	newTypes []string
-	// relations caches the results of acyclicOf.
-	relations map[string][]string
+	newTypes []*liveType
+	// byName and bySym hold the types that have been met.
+	byName map[string]*liveType
+	bySym  map[Sym]*liveType
 }
 
+// A liveType has the acyclic relations of a type, in the order of their names.
+type liveType struct {
+	sym       Sym
+	relations []string
+	// relationSyms has the symbol of each relation, or 0 if the store does not know it.
+	relationSyms []Sym
+}
+
+// A liveRow is an object, and an index into the relations of its liveType.
 type liveRow struct {
 	object   ObjectID
-	relation string
+	relation uint32
 }
 
 // newObject is set in the values of liveHierarchy.newIDs. No ID of the store is that high.
 const newObject ObjectID = 1 << 31
 
 func newLiveHierarchy(g *generation, single SingleRelations) *liveHierarchy {
-	h := &liveHierarchy{g: g, single: single, changed: map[liveRow]ObjectID{}, newIDs: map[tuple.Object]ObjectID{}, relations: map[string][]string{}}
+	h := &liveHierarchy{
+		g: g, single: single, changed: map[liveRow]ObjectID{}, newIDs: map[tuple.Object]ObjectID{},
+		byName: map[string]*liveType{}, bySym: map[Sym]*liveType{},
+	}
 	h.appendParents = h.appendLiveParents
 	return h
 }
 
 func (h *liveHierarchy) idOf(o tuple.Object) ObjectID {
-	if id := h.g.lookupObject(h.g.syms.Lookup(o.Type), o.ID); id != 0 {
+	typ := h.typeNamed(o.Type)
+	if id := h.g.lookupObject(typ.sym, o.ID); id != 0 {
 		return id
 	}
 	id := h.newIDs[o]
 	if id == 0 {
 		id = newObject | ObjectID(len(h.newTypes))
 		h.newIDs[o] = id
-		h.newTypes = append(h.newTypes, o.Type)
+		h.newTypes = append(h.newTypes, typ)
 	}
 	return id
 }
 
-func (h *liveHierarchy) typeOf(object ObjectID) string {
+func (h *liveHierarchy) typeNamed(name string) *liveType {
+	typ := h.byName[name]
+	if typ == nil {
+		typ = &liveType{sym: h.g.syms.Lookup(name), relations: h.single.acyclicOf(name)}
+		for _, relation := range typ.relations {
+			typ.relationSyms = append(typ.relationSyms, h.g.syms.Lookup(relation))
+		}
+		h.byName[name] = typ
+	}
+	return typ
+}
+
+func (h *liveHierarchy) typeOf(object ObjectID) *liveType {
 	if object&newObject != 0 {
 		return h.newTypes[object&^newObject]
 	}
-	typ, _ := h.g.objectName(object)
-	return h.g.syms.Name(typ)
-}
-
-func (h *liveHierarchy) relationsOf(typ string) []string {
-	relations, isKnown := h.relations[typ]
-	if !isKnown {
-		relations = h.single.acyclicOf(typ)
-		h.relations[typ] = relations
+	sym, _ := h.g.objectName(object)
+	typ := h.bySym[sym]
+	if typ == nil {
+		typ = h.typeNamed(h.g.syms.Name(sym))
+		h.bySym[sym] = typ
 	}
-	return relations
+	return typ
 }
 
 func (h *liveHierarchy) appendLiveParents(parents []ObjectID, object ObjectID) []ObjectID {
 	typ := h.typeOf(object)
-	for _, relation := range h.relationsOf(typ) {
-		parent, isChanged := h.changed[liveRow{object, relation}]
+	for i := range typ.relations {
+		row := liveRow{object, uint32(i)}
+		parent, isChanged := h.changed[row]
 		if !isChanged {
-			parent = h.stored(typ, liveRow{object, relation})
+			parent = h.stored(typ, row)
 		}
 		if parent != 0 {
 			parents = append(parents, parent)
@@ -339,9 +404,9 @@ func (h *liveHierarchy) appendLiveParents(parents []ObjectID, object ObjectID) [
 }
 
 // stored returns the subject of the live tuple in a row of the type typ, or 0 if there is none.
-func (h *liveHierarchy) stored(typ string, row liveRow) (subject ObjectID) {
+func (h *liveHierarchy) stored(typ *liveType, row liveRow) (subject ObjectID) {
 	h.g.steps++
-	shapes := shapeFilter{typ: h.g.syms.Lookup(typ), relation: h.g.syms.Lookup(row.relation)}
+	shapes := shapeFilter{typ: typ.sym, relation: typ.relationSyms[row.relation]}
 	if row.object&newObject != 0 || shapes.relation == 0 {
 		return 0
 	}
@@ -360,6 +425,11 @@ func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
 	if len(single) == 0 || !single.HasAcyclic() {
 		return Outcome{}
 	}
+	// A copy gets the tuples in other commands than the original did, and must not fail at a limit that those have kept.
+	// A restore is verified with NotAcyclic at its end.
+	if a.store.opts.IsReplica || tenantname.Name(c.Tenant).IsRestoring() {
+		return Outcome{}
+	}
 	type newTuple struct {
 		index           int
 		object, subject ObjectID
@@ -368,11 +438,13 @@ func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
 	h := newLiveHierarchy(g, single)
 	for i := range c.Updates {
 		u := &c.Updates[i]
-		if u.Tuple.Subject.Relation != "" || !slices.Contains(h.relationsOf(u.Tuple.Object.Type), u.Tuple.Relation) {
+		typ := h.typeNamed(u.Tuple.Object.Type)
+		relation := slices.Index(typ.relations, u.Tuple.Relation)
+		if u.Tuple.Subject.Relation != "" || relation < 0 {
 			continue
 		}
-		row, subject := liveRow{h.idOf(u.Tuple.Object), u.Tuple.Relation}, h.idOf(u.Tuple.Subject.Object())
-		isStored := h.stored(u.Tuple.Object.Type, row) == subject
+		row, subject := liveRow{h.idOf(u.Tuple.Object), uint32(relation)}, h.idOf(u.Tuple.Subject.Object())
+		isStored := h.stored(typ, row) == subject
 		_, isChanged := h.changed[row]
 		switch {
 		case u.Op == OpDelete && isStored && !isChanged:

@@ -102,18 +102,19 @@ func TestAcyclic_DeclarationFindsOldAndNewCycles(t *testing.T) {
 	for range 200 {
 		s, stored := ready(t), map[tuple.Key]bool{}
 		var c Command
-		var code Code
+		var isFound bool
 		for rev := uint64(2); rev < 8; rev++ {
 			c, stored = randomHierarchyWrite(t, r, stored)
 			apply(t, s, rev, c)
 			if rev != 4 {
 				continue
 			}
-			if _, code, _ = harness.Must(s.View("default", 0)).NotAcyclic(acyclicHierarchy, 0, func() error { return nil }); (code == CodeCycle) != hasCycle(stored) {
-				t.Fatalf("seed %d: got %q for %v", seed, code, stored)
+			_, isFound, _ = harness.Must(s.View("default", 0)).NotAcyclic(acyclicHierarchy, 0, func() error { return nil })
+			if isFound != hasCycle(stored) {
+				t.Fatalf("seed %d: got %v for %v", seed, isFound, stored)
 			}
 		}
-		if got := apply(t, s, 8, declareAcyclic(4))[0]; code == OK && (got.Code == CodePrecondition) != hasCycle(stored) {
+		if got := apply(t, s, 8, declareAcyclic(4))[0]; !isFound && (got.Code == CodePrecondition) != hasCycle(stored) {
 			t.Fatalf("seed %d: got %+v for %v", seed, got, stored)
 		}
 	}
@@ -143,5 +144,19 @@ func TestAcyclic_FollowsALimitedNumberOfTuples(t *testing.T) {
 		if got := apply(t, s, uint64(i+2), step.c)[0]; got.Code != step.want {
 			t.Errorf("step %d: got %+v, want %q", i, got, step.want)
 		}
+	}
+}
+
+// A replica gets all commands of a revision as one.
+func TestAcyclic_LimitDoesNotApplyToAReplica(t *testing.T) {
+	s := ready(t)
+	s.opts.IsReplica = true
+	var chain []string
+	for i := range MaxFollowed + 1 {
+		chain = append(chain, fmt.Sprintf("dir:%d#parent@dir:%d", i+1, i))
+	}
+	apply(t, s, 2, declareAcyclic(1))
+	if got := apply(t, s, 3, write(t, OpTouch, chain...))[0]; got.Code != OK {
+		t.Errorf("got %+v, want success", got)
 	}
 }

@@ -21,6 +21,8 @@ func impactTimeOf(r *pembav1.DiffSchemaRequest) (time.Duration, error) {
 	const field = "impact_time"
 	d := r.GetImpactTime()
 	switch {
+	case r.GetPrivatePermission() != "" && !r.GetImpact():
+		return 0, invalid("private_permission", truncate(r.GetPrivatePermission()), "set impact, too")
 	case d == nil && r.GetImpact():
 		return defaultImpactTime, nil
 	case d == nil:
@@ -45,7 +47,7 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 	if err != nil {
 		return nil, err
 	}
-	request := authz.PreviewRequest{Updates: write.Updates, AllowOlderModels: r.GetAllowOlderModels()}
+	request := authz.PreviewRequest{Updates: write.Updates, AllowOlderModels: r.GetAllowOlderModels(), PrivatePermission: r.GetPrivatePermission()}
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())
 	if err != nil {
 		return nil, err

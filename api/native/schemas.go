@@ -109,19 +109,23 @@ func (s *schemaServer) DescribeSchema(ctx context.Context, r *pembav1.DescribeSc
 	if err != nil {
 		return nil, err
 	}
-	types, token, err := tenant.Schemas().Definitions(ctx, consistency)
+	described, token, err := tenant.Schemas().Describe(ctx, consistency)
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
 	}
-	return &pembav1.DescribeSchemaResponse{Types: protoTypes(types), Token: token}, nil
+	return &pembav1.DescribeSchemaResponse{Types: protoTypes(described), Token: token}, nil
 }
 
-func protoTypes(types []*authz.Definition) []*pembav1.ObjectType {
+// protoTypes describes the types of s, which may be nil.
+func protoTypes(s *authz.ParsedSchema) []*pembav1.ObjectType {
+	if s == nil {
+		return nil
+	}
 	var out []*pembav1.ObjectType
-	for _, t := range types {
+	for _, t := range s.Definitions {
 		described := &pembav1.ObjectType{Name: t.Name}
 		for _, r := range t.Relations {
-			relation := &pembav1.ObjectType_Relation{Name: r.Name, Permission: r.IsPermission(), Expression: authz.Expression(r)}
+			relation := &pembav1.ObjectType_Relation{Name: r.Name, Permission: r.IsPermission(), Private: s.IsPrivate(r), Expression: authz.Expression(r)}
 			for _, k := range r.Types {
 				relation.Subjects = append(relation.Subjects, k.String())
 				relation.SubjectKinds = append(relation.SubjectKinds, &pembav1.ObjectType_SubjectKind{
@@ -144,7 +148,7 @@ func (s *schemaServer) ValidateSchema(ctx context.Context, r *pembav1.ValidateSc
 	if err != nil {
 		return nil, err
 	}
-	reply := &pembav1.ValidateSchemaResponse{Warnings: protoWarnings(d.Warnings), Formatted: d.Formatted, Types: protoTypes(d.Types), Caveats: d.Caveats}
+	reply := &pembav1.ValidateSchemaResponse{Warnings: protoWarnings(d.Warnings), Formatted: d.Formatted, Types: protoTypes(d.Schema), Caveats: d.Caveats}
 	for _, e := range d.Errors {
 		reply.Errors = append(reply.Errors, &pembav1.SchemaError{
 			Message: e.Message, Line: clampInt32(e.Line), Column: clampInt32(e.Col), Word: truncate(e.Word), Hint: e.Hint,
@@ -163,7 +167,7 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 		return nil, err
 	}
 	request := authz.DiffSchemaRequest{Source: r.GetSchema(), Consistency: consistency, AllowUnusedValues: r.GetAllowUnusedValues()}
-	request.Constraints = constraintsOf(r.GetConstraints())
+	request.Constraints, request.PrivatePermission = constraintsOf(r.GetConstraints()), r.GetPrivatePermission()
 	request.Impact, err = impactTimeOf(r)
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package bulk
 import (
 	"context"
 	"maps"
+	"math"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/tuple"
@@ -17,6 +18,9 @@ const (
 	stepRevoke = 0
 	stepMixed  = 1
 )
+
+// stepLast is the step of the updates that have IsLast.
+const stepLast = math.MaxInt
 
 // rowOf returns the key of t without its subject. It stands for all tuples with that object and relation.
 func rowOf(t tuple.Tuple) tuple.Key { return tuple.Key{Object: t.Object, Relation: t.Relation} }
@@ -41,7 +45,7 @@ func (p *Plan) findMoves(ctx context.Context, single []updateKind) error {
 			return err
 		case u.Op == client.Delete:
 			deletions[r] = append(deletions[r], u)
-		default:
+		case !u.IsLast:
 			isWritten[r] = true
 		}
 	}
@@ -58,6 +62,9 @@ func (p *Plan) isMoveDeletion(u Update) bool {
 // yieldInStep yields what the plan writes for u in the given step, which is usually u or nothing. It returns false
 // if yield has done so.
 func (p *Plan) yieldInStep(u Update, step int, yield func(Update, error) bool) bool {
+	if u.IsLast {
+		return step != stepLast || yield(u, nil)
+	}
 	deletions := p.moves[rowOf(u.Tuple)]
 	if deletions == nil {
 		return p.steps[kindOf(u)] != step || yield(u, nil)

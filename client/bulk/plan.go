@@ -159,7 +159,7 @@ func (p *Plan) order(ctx context.Context, s *survey) error {
 		return err
 	}
 	// A move in one write can both give access and take it away.
-	mixed := order.UnsafeRelations
+	mixed := slices.AppendSeq(order.UnsafeRelations, maps.Keys(p.last))
 	for _, deletions := range p.moves {
 		mixed = append(mixed, kindOf(deletions[0]).String())
 	}
@@ -204,6 +204,9 @@ func (p *Plan) usedSteps() []int {
 	steps := slices.Collect(maps.Values(p.steps))
 	if len(p.moves) > 0 {
 		steps = append(steps, stepMixed)
+	}
+	if len(p.last) > 0 {
+		steps = append(steps, stepLast)
 	}
 	slices.Sort(steps)
 	return slices.Compact(steps)

@@ -16,6 +16,10 @@ type Update struct {
 	Op    client.Op
 	Tuple tuple.Tuple
 
+	// IsLast puts the update after all others, whatever the safe order says. It is for a tuple that would close a
+	// cycle of acyclic relations until others are deleted. A plan of several writes then has the hazard MixedRelations.
+	IsLast bool
+
 	// Origin optionally says where the update comes from, such as a line number or the key of a
 	// row. This package only hands it back, in a BatchError and in Progress.
 	Origin any

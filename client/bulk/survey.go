@@ -51,12 +51,14 @@ type summary struct {
 	isAtomic       bool
 	counts         map[updateKind]uint64
 	fingerprint    fingerprint
+	// last holds the relations of the updates that have IsLast.
+	last map[string]bool
 }
 
 // newSurvey reads all updates of source. config says how much fits into one write.
 func newSurvey(source Source, config Config) (*survey, error) {
 	s := &survey{
-		summary: summary{isAtomic: true, counts: map[updateKind]uint64{}},
+		summary: summary{isAtomic: true, counts: map[updateKind]uint64{}, last: map[string]bool{}},
 		shapes:  map[shape]bool{}, conditional: map[uint64]uint64{},
 	}
 	now := time.Now().UnixNano()
@@ -68,6 +70,9 @@ func newSurvey(source Source, config Config) (*survey, error) {
 		s.counts[kindOf(u)]++
 		s.fingerprint = s.fingerprint.extend(u)
 		s.sample(u)
+		if u.IsLast {
+			s.last[kindOf(u).String()] = true
+		}
 		hasRoom := s.firstBatch.hasRoomFor(u) || config.IgnoreBatchBytes && !s.firstBatch.keys[u.Tuple.Key()]
 		s.isAtomic = s.isAtomic && s.total <= config.BatchSize && hasRoom
 		if s.isAtomic {

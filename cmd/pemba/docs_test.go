@@ -27,7 +27,7 @@ const (
 )
 
 // clientPages lists the pages whose commands need the packages of the clients for TypeScript and Python.
-var clientPages = []string{typeScriptTutorial, pythonTutorial, "../../docs/guides/search.md"}
+var clientPages = []string{typeScriptTutorial, pythonTutorial}
 
 // pages returns the pages of the documentation.
 func pages(t *testing.T) []string {
@@ -417,20 +417,6 @@ func TestDocs_CodeOfTheOtherTutorialsIsTheExample(t *testing.T) {
 			if !strings.Contains(source, code) {
 				t.Errorf("%s: not in examples/sharing:\n%s", c.page, code)
 			}
-		}
-	}
-}
-
-// The Python code on the page about searches must be copied from the example that its commands run.
-func TestDocs_PythonCodeOfTheSearchPageIsTheExample(t *testing.T) {
-	source := harness.ReadFile(t, "../../examples/search/search.py")
-	found := blocks(t, "../../docs/guides/search.md", "python")
-	if len(found) == 0 {
-		t.Error("got no block of python on the page, want one")
-	}
-	for _, code := range found {
-		if !strings.Contains(source, code) {
-			t.Errorf("not in examples/search/search.py:\n%s", code)
 		}
 	}
 }

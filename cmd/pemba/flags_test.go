@@ -53,6 +53,10 @@ func TestFlags_TakeTheSameInEveryCommand(t *testing.T) {
 			if f.Name == "out" && strings.Contains(this.value, "DIR") {
 				this.value = "FILE"
 			}
+			// --filter selects what is printed. A review has rows instead of tuples, so its filter is a text.
+			if f.Name == "filter" && cmd.Name() == "review" {
+				this.value = "FILTER"
+			}
 			if other, isKnown := first[f.Name]; !isKnown {
 				first[f.Name] = this
 			} else if this.value != other.value {

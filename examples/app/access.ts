@@ -20,7 +20,10 @@ export type Routes = Record<string, (request: Request) => Promise<unknown>>;
 
 /** An error whose message is meant for the user. */
 export class Refusal extends Error {
-  constructor(readonly status: number, message: string) {
+  constructor(
+    readonly status: number,
+    message: string,
+  ) {
     super(message);
   }
 }

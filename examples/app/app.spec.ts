@@ -142,9 +142,16 @@ test("a folder takes its access along, and cannot be moved into itself", async (
 
 test("the server checks what the page only hides", async ({ request }) => {
   for (const call of [
-    "GET shares?id=roadmap", "PUT share?id=roadmap&subject=dan&level=editor", "DELETE share?id=roadmap&subject=*", "PUT document?id=roadmap&name=x",
-    "DELETE document?id=roadmap", "PUT folder?id=drafts", "PUT role?name=x&edit=on", "PUT role?id=acme/reviewer&name=x&edit=on",
-    "PUT holder?role=acme/writer&project=apollo&person=pia", "GET why?document=roadmap&action=edit",
+    "GET shares?id=roadmap",
+    "PUT share?id=roadmap&subject=dan&level=editor",
+    "DELETE share?id=roadmap&subject=*",
+    "PUT document?id=roadmap&name=x",
+    "DELETE document?id=roadmap",
+    "PUT folder?id=drafts",
+    "PUT role?name=x&edit=on",
+    "PUT role?id=acme/reviewer&name=x&edit=on",
+    "PUT holder?role=acme/writer&project=apollo&person=pia",
+    "GET why?document=roadmap&action=edit",
   ]) {
     const [method, path] = call.split(" ");
     expect((await request.fetch(`/api/${path}`, { method, headers: { "X-User": "pia" } })).status(), call).toBe(403);

@@ -30,14 +30,42 @@ export const personas = new Map([
 ]);
 
 export const people = new Map(
-  ["Adam Okafor", "Arne Lund", "Bill Hayes", "Cora Vance", "Dan Rivera", "Emma Stone", "Finn Doyle", "Gus Moreau", "Lars Berg", "Lea Novak",
-    "Mona Farah", "Olga Petrov", "Pam Ito", "Pia Conti", "Rita Shah", "Rolf Meier", "Sue Clarke", "Sven Dahl", "Wim Jansen",
+  [
+    "Adam Okafor",
+    "Arne Lund",
+    "Bill Hayes",
+    "Cora Vance",
+    "Dan Rivera",
+    "Emma Stone",
+    "Finn Doyle",
+    "Gus Moreau",
+    "Lars Berg",
+    "Lea Novak",
+    "Mona Farah",
+    "Olga Petrov",
+    "Pam Ito",
+    "Pia Conti",
+    "Rita Shah",
+    "Rolf Meier",
+    "Sue Clarke",
+    "Sven Dahl",
+    "Wim Jansen",
   ].map((name) => [name.split(" ")[0].toLowerCase(), name]),
 );
 
-export const teams = new Map([["acme/product", "Product team"], ["acme/design", "Design team"]]);
-export const projects = new Map([["apollo", "Apollo"], ["handbook", "Handbook"]]);
-export const roles = new Map([["acme/reviewer", "Reviewer"], ["acme/writer", "Writer"], ["acme/archivist", "Archivist"]]);
+export const teams = new Map([
+  ["acme/product", "Product team"],
+  ["acme/design", "Design team"],
+]);
+export const projects = new Map([
+  ["apollo", "Apollo"],
+  ["handbook", "Handbook"],
+]);
+export const roles = new Map([
+  ["acme/reviewer", "Reviewer"],
+  ["acme/writer", "Writer"],
+  ["acme/archivist", "Archivist"],
+]);
 
 const byId = <Row extends { id: string }>(rows: Row[]) => new Map(rows.map((row) => [row.id, row]));
 

@@ -1,6 +1,6 @@
 // Documents and folders: what a user sees, what they may do with each row, and moving a folder.
 
-import { PembaError } from "@pemba-authz/client";
+import { PembaError, type Candidates } from "@pemba-authz/client";
 import { checkAll, context, find, pemba, Refusal, requireAll, validName, type Routes } from "./access.js";
 import { documents, folders, nameOf, projects, type Document } from "./database.js";
 import * as policy from "./policy.js";
@@ -22,6 +22,11 @@ export async function writeRows(): Promise<void> {
 
 const byName = (a: Document, b: Document) => a.name.localeCompare(b.name) || a.id.localeCompare(b.id);
 
+/** In SQL, this is "WHERE id = ANY($1) OR project = ANY($2) OR folder = ANY($3)". It spares the checks of rows that a user cannot see. */
+function isCandidate(d: Document, { ids, subjects }: Candidates): boolean {
+  return ids.includes(d.id) || subjects.project.some(({ id }) => id === d.project) || subjects.folder.some(({ id }) => id === d.folder);
+}
+
 export const documentRoutes: Routes = {
   // The database searches and sorts. pemba keeps the rows that the user may read, and then decides all their buttons in one batch.
   async "GET /documents"({ user, param }) {
@@ -29,7 +34,9 @@ export const documentRoutes: Routes = {
       .filter((d) => d.name.toLowerCase().includes(param("text").toLowerCase()) && (!param("folder") || d.folder === param("folder")))
       .sort(byName);
     const { rows } = await pemba.search(policy.documentReadObjects(user, context), {
-      rows: ({ after, limit }) => matches.filter((d) => !after || byName(d, after) > 0).slice(0, limit),
+      through: [policy.DOCUMENT_PROJECT_RELATION, policy.DOCUMENT_FOLDER_RELATION],
+      rows: ({ after, limit, candidates }) =>
+        matches.filter((d) => (!after || byName(d, after) > 0) && (!candidates || isCandidate(d, candidates))).slice(0, limit),
       id: (d: Document) => d.id,
       pageSize: PAGE_SIZE,
     });

@@ -40,7 +40,9 @@ export const roleRoutes: Routes = {
     const [belongs, mayDefine] = await checkAll([policy.organizationBelongCheck(ORGANIZATION, user), policy.organizationDefineRoleCheck(ORGANIZATION, user)]);
     const described = [...(belongs ? roles : [])].map(async ([id, name]) => {
       const stored = await read({ type: policy.ROLE_TYPE, id });
-      const actions = switchesOf(id).filter(({ tuple }) => stored.some((t) => t.relation === tuple.relation)).map(({ action }) => action);
+      const actions = switchesOf(id)
+        .filter(({ tuple }) => stored.some((t) => t.relation === tuple.relation))
+        .map(({ action }) => action);
       return { id, name, actions, holders: await holdersOf(id) };
     });
     return { roles: await Promise.all(described), mayDefine };
@@ -52,8 +54,12 @@ export const roleRoutes: Routes = {
     if (param("id")) find(roles, id);
     await requireAll(param("id") ? policy.roleDefineCheck(id, user) : policy.organizationDefineRoleCheck(ORGANIZATION, user));
     const name = validName(param("name"));
-    const on = switchesOf(id).filter(({ action }) => param(action)).map(({ tuple }) => tuple);
-    const off = switchesOf(id).filter(({ action }) => !param(action)).map(({ tuple }) => tuple);
+    const on = switchesOf(id)
+      .filter(({ action }) => param(action))
+      .map(({ tuple }) => tuple);
+    const off = switchesOf(id)
+      .filter(({ action }) => !param(action))
+      .map(({ tuple }) => tuple);
     await pemba.write({ touch: [policy.roleOrganizationTuple(id, policy.organizationSubject(ORGANIZATION)), ...on], delete: off });
     roles.set(id, name);
   },

@@ -20,7 +20,11 @@ const routes: Routes = {
   ...whyRoutes,
 };
 
-const files = new Map([["/", ["index.html", "text/html"]], ["/app.js", ["app.js", "text/javascript"]], ["/style.css", ["style.css", "text/css"]]]);
+const files = new Map([
+  ["/", ["index.html", "text/html"]],
+  ["/app.js", ["app.js", "text/javascript"]],
+  ["/style.css", ["style.css", "text/css"]],
+]);
 
 async function respond(request: IncomingMessage): Promise<{ type: string; body: string }> {
   const url = new URL(request.url!, "http://localhost");

@@ -5,7 +5,11 @@ import { context, find, pemba, requireAll, type Request, type Routes } from "./a
 import { documents, folders, nameOf, ORGANIZATION } from "./database.js";
 import * as policy from "./policy.js";
 
-const documentActions = new Map([["edit", policy.documentEditCheck], ["share", policy.documentShareCheck], ["delete", policy.documentDeleteCheck]]);
+const documentActions = new Map([
+  ["edit", policy.documentEditCheck],
+  ["share", policy.documentShareCheck],
+  ["delete", policy.documentDeleteCheck],
+]);
 
 /** Returns the check to explain. A reason reveals something about the object, so the user must be able to see that. */
 async function checkOf({ user, param }: Request): Promise<Check> {

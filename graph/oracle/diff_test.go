@@ -8,6 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/oracle"
 	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/oracletest"
 	"github.com/pemba-authz/pemba/test/random"
 	"github.com/pemba-authz/pemba/tuple"
@@ -55,11 +56,19 @@ func (s claim) broken(old, new oracle.Value) string {
 func TestDiff_ClaimsHold(t *testing.T) { testClaims(t, 600, 200, oracletest.Mutant) }
 
 func TestDiff_ClaimsHoldForCaveatsSubjectTypesAndRenames(t *testing.T) {
-	testClaims(t, 360, 50, func(r *rand.Rand, s *schema.Schema) *schema.Schema {
+	testClaims(t, 600, 50, func(r *rand.Rand, s *schema.Schema) *schema.Schema {
 		if r.IntN(3) == 0 {
 			s = oracletest.Mutant(r, s)
 		}
 		return editedText(r, s)
+	})
+}
+
+// The diff sees through the helpers that only one schema has, and must not miss a change behind them.
+func TestDiff_ClaimsHoldForHelpersInPlaceOfChains(t *testing.T) {
+	testClaims(t, 360, 40, func(r *rand.Rand, s *schema.Schema) *schema.Schema {
+		withHelpers := harness.Must(schema.Parse(harness.Must(schema.Plain(schema.Print(s)))))
+		return oracletest.Mutant(r, withHelpers)
 	})
 }
 

@@ -3,7 +3,6 @@ package reason
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
 	"slices"
 	"strings"

@@ -9,7 +9,8 @@ import (
 
 func TestTenantNames_AreInterpretedInOnePlace(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if f.test || f.dir == "internal/tenantname" {
+		// The schema and its oracle know no tenants. There, "_" begins the name of a private permission.
+		if f.test || slices.Contains([]string{"internal/tenantname", "schema", "test/oracletest"}, f.dir) {
 			continue
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {

@@ -40,6 +40,9 @@ func mutate(r *rand.Rand, s *schema.Schema) *schema.Schema {
 		return addPermission(r, s, i)
 	case n < 30 && len(s.Caveats) > 0:
 		return mutateCaveat(r, s)
+	case n < 34 && s.IsPrivate(&changed):
+		// No text can declare a relation with this name.
+		return s
 	case n < 34: // convert between relation and permission
 		if changed.Rewrite == nil {
 			changed.Types, changed.Rewrite = nil, operand(r, d)

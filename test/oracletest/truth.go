@@ -172,7 +172,7 @@ const remedyExamples = 20
 // IsCompared reports whether an impact includes m if m changes. It does if m is computed or is a
 // permission, or if nothing else refers to m. A private permission is never included.
 func (w *Truth) IsCompared(m impact.Member) bool {
-	if strings.HasPrefix(m.Name, "_") && !w.Worlds[0].Schema.IsOpenFGA() && !w.isStored(m) {
+	if strings.HasPrefix(m.Name, "_") && !w.Worlds[0].Schema.IsOpenFGA() {
 		return false
 	}
 	if !isUsed(w.Worlds[0].Schema, m) && !isUsed(w.Worlds[1].Schema, m) {
@@ -183,16 +183,6 @@ func (w *Truth) IsCompared(m impact.Member) bool {
 			if d.Relation(m.Name).Rewrite != nil || slices.Contains(side.Schema.Permissions(d), m.Name) {
 				return true
 			}
-		}
-	}
-	return false
-}
-
-// isStored reports whether m is a relation in one of the schemas.
-func (w *Truth) isStored(m impact.Member) bool {
-	for _, side := range w.Worlds {
-		if d := side.Schema.Definition(m.Type); d != nil && d.Relation(m.Name) != nil && !d.Relation(m.Name).IsPermission() {
-			return true
 		}
 	}
 	return false

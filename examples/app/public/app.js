@@ -22,6 +22,7 @@ async function api(method, path, params = {}) {
 const icons = {
   document: "M7 3h7l5 5v13H7zM14 3v5h5M10 13h6M10 17h6",
   folder: "M3 6h6l2 3h10v10H3z",
+  link: "M10 14l4-4M9 10l-3 3a3.5 3.5 0 0 0 5 5l3-3M15 14l3-3a3.5 3.5 0 0 0-5-5l-3 3",
   lock: "M6 11h12v9H6zM9 11V8a3 3 0 0 1 6 0v3",
   role: "M12 3l7 3v6c0 4-3 7-7 9-4-2-7-5-7-9V6z",
 };
@@ -35,7 +36,11 @@ const heading = (title, text, action) => h("div", { className: "heading" }, h("d
 
 function avatar(name) {
   const hue = [...name].reduce((sum, letter) => sum + 37 * letter.charCodeAt(0), 0) % 360;
-  const initials = name.split(" ").map((word) => word[0].toUpperCase()).slice(0, 2).join("");
+  const initials = name
+    .split(" ")
+    .map((word) => word[0].toUpperCase())
+    .slice(0, 2)
+    .join("");
   return h("span", { className: "avatar", ariaHidden: "true", style: `--hue: ${hue}` }, initials);
 }
 
@@ -43,7 +48,10 @@ function avatar(name) {
 function guarded(label, isAllowed, perform, question, className) {
   if (isAllowed) return button(label, perform, className);
   const title = `Why can't I ${question.text}?`;
-  return Object.assign(button([icon("lock"), label], () => showWhy(title, question.params), "locked"), { title, ariaLabel: title });
+  return Object.assign(
+    button([icon("lock"), label], () => showWhy(title, question.params), "locked"),
+    { title, ariaLabel: title },
+  );
 }
 
 /** Runs an action, and shows its error where the user is looking. */
@@ -80,21 +88,41 @@ function showForm(title, action, [method, path, params], ...fields) {
     await api(method, path, { ...params, ...values });
     dialog.close();
   }
-  showDialog(title, form("stack", submit, fields, footer(button("Cancel", () => dialog.close()), h("button", { className: "primary" }, action))));
+  showDialog(
+    title,
+    form(
+      "stack",
+      submit,
+      fields,
+      footer(
+        button("Cancel", () => dialog.close()),
+        h("button", { className: "primary" }, action),
+      ),
+    ),
+  );
 }
 
 // Dialogs
 
 async function showWhy(title, params) {
   const sentences = await api("GET", "/why", params);
-  showDialog(title, h("ul", { className: "reasons" }, sentences.map((text) => h("li", {}, icon("lock"), text))), footer(button("Close", () => dialog.close())));
+  showDialog(
+    title,
+    h(
+      "ul",
+      { className: "reasons" },
+      sentences.map((text) => h("li", {}, icon("lock"), text)),
+    ),
+    footer(button("Close", () => dialog.close())),
+  );
 }
 
 async function showSharing(doc) {
   const { entries, hasMore } = await api("GET", "/shares", { id: doc.id });
   const change = (method, params) => api(method, "/share", { id: doc.id, ...params }).then(() => showSharing(doc));
   const through = ({ level, source }) => `${level} through ${source}`;
-  const line = (entry, note, ...end) => h("li", {}, avatar(entry.name), h("div", {}, h("b", {}, entry.name), note && muted(note)), end);
+  const picture = (entry) => (entry.id === "*" ? h("span", { className: "avatar", style: "--hue: 240" }, icon("link")) : avatar(entry.name));
+  const line = (entry, note, ...end) => h("li", {}, picture(entry), h("div", {}, h("b", {}, entry.name), note && muted(note)), end);
 
   function direct(entry) {
     if (!entry.grant) return line(entry, "", muted("Author"));
@@ -103,7 +131,10 @@ async function showSharing(doc) {
       entry.isPerson && !entry.access && "Has no access at present.",
       entry.remaining && `If removed, can still ${through(entry.remaining)}.`,
     ];
-    const remove = Object.assign(button("Remove", () => change("DELETE", { subject: entry.id })), { ariaLabel: `Remove ${entry.name}` });
+    const remove = Object.assign(
+      button("Remove", () => change("DELETE", { subject: entry.id })),
+      { ariaLabel: `Remove ${entry.name}` },
+    );
     return line(entry, notes.filter(Boolean).join(" "), muted(entry.grant.label), remove);
   }
 
@@ -113,14 +144,29 @@ async function showSharing(doc) {
     form(
       "invite",
       (values) => change("PUT", values),
-      h("select", { name: "subject", required: true, ariaLabel: "Person or team" }, options([["", "Add a person or a team"], ...directory.people, ...directory.teams])),
-      h("select", { name: "level", ariaLabel: "Level" }, options([["viewer", "Viewer"], ["editor", "Editor"]])),
+      h(
+        "select",
+        { name: "subject", required: true, ariaLabel: "Person or team" },
+        options([["", "Add a person or a team"], ...directory.people, ...directory.teams]),
+      ),
+      h(
+        "select",
+        { name: "level", ariaLabel: "Level" },
+        options([
+          ["viewer", "Viewer"],
+          ["editor", "Editor"],
+        ]),
+      ),
       h("button", { className: "primary" }, "Share"),
     ),
     h("h3", {}, "Shared with"),
     h("ul", { className: "people", ariaLabel: "Shared with" }, entries.filter((entry) => !inherited.includes(entry)).map(direct)),
     h("h3", {}, `Others with access (${inherited.length}${hasMore ? " or more" : ""})`),
-    h("ul", { className: "people others", ariaLabel: "Others with access", tabIndex: 0 }, inherited.map((entry) => line(entry, "", muted(`Can ${through(entry.access)}`)))),
+    h(
+      "ul",
+      { className: "people others", ariaLabel: "Others with access", tabIndex: 0 },
+      inherited.map((entry) => line(entry, "", muted(`Can ${through(entry.access)}`))),
+    ),
     footer(button("Done", () => dialog.close())),
   );
 }
@@ -137,7 +183,9 @@ const capitalized = (word) => word[0].toUpperCase() + word.slice(1);
 function showRole(role = { id: "", name: "", actions: [] }) {
   const box = (name) => h("label", { className: "check" }, h("input", { type: "checkbox", name, checked: role.actions.includes(name) }), capitalized(name));
   showForm(
-    role.id ? `Change “${role.name}”` : "New role", "Save", ["PUT", "/role", { id: role.id }],
+    role.id ? `Change “${role.name}”` : "New role",
+    "Save",
+    ["PUT", "/role", { id: role.id }],
     field("Name", h("input", { name: "name", value: role.name, required: true })),
     h("fieldset", {}, h("legend", {}, "People with this role may"), actions.map(box)),
     muted("Every action includes reading, and editing includes commenting."),
@@ -146,7 +194,9 @@ function showRole(role = { id: "", name: "", actions: [] }) {
 
 function showAssign(role) {
   showForm(
-    `Assign “${role.name}”`, "Assign", ["PUT", "/holder", { role: role.id }],
+    `Assign “${role.name}”`,
+    "Assign",
+    ["PUT", "/holder", { role: role.id }],
     field("Person", h("select", { name: "person" }, options(directory.people))),
     field("Project", h("select", { name: "project" }, options(directory.projects))),
   );
@@ -155,7 +205,30 @@ function showAssign(role) {
 // Pages
 
 const table = (headers, rows) =>
-  h("table", {}, h("thead", {}, h("tr", {}, headers.map((text) => h("th", {}, text)))), h("tbody", {}, rows.map((cells) => h("tr", {}, cells.map((cell) => h("td", {}, cell))))));
+  h(
+    "table",
+    {},
+    h(
+      "thead",
+      {},
+      h(
+        "tr",
+        {},
+        headers.map((text) => h("th", {}, text)),
+      ),
+    ),
+    h(
+      "tbody",
+      {},
+      rows.map((cells) =>
+        h(
+          "tr",
+          {},
+          cells.map((cell) => h("td", {}, cell)),
+        ),
+      ),
+    ),
+  );
 
 async function documentsPage(folders) {
   const folder = folders.find((f) => f.id === state.folder);
@@ -169,9 +242,15 @@ async function documentsPage(folders) {
       action("share", () => showSharing(doc)),
       action("delete", () => showForm(`Delete “${doc.name}”?`, "Delete", target("DELETE"), muted("You cannot undo this."))),
     ];
-    return [h("b", { className: "named" }, icon("document"), doc.name), muted(doc.place), h("span", { className: "named" }, avatar(doc.author), doc.author), buttons];
+    return [
+      h("b", { className: "named" }, icon("document"), doc.name),
+      muted(doc.place),
+      h("span", { className: "named" }, avatar(doc.author), doc.author),
+      buttons,
+    ];
   });
-  const move = folder && guarded("Move folder", folder.mayMove, () => showMove(folder, folders), { text: `move “${folder.name}”`, params: { folder: folder.id } });
+  const move =
+    folder && guarded("Move folder", folder.mayMove, () => showMove(folder, folders), { text: `move “${folder.name}”`, params: { folder: folder.id } });
   return [
     heading(folder?.name ?? "All documents", "Press a button with a lock to learn why you cannot use it.", move),
     rows.length ? table(["Name", "Location", "Author", ""], rows) : h("p", { className: "empty" }, "There are no documents here that you may read."),
@@ -188,7 +267,11 @@ async function rolesPage() {
     [guarded("Change", mayDefine, () => showRole(role), question), guarded("Assign", mayDefine, () => showAssign(role), question)],
   ]);
   return [
-    heading("Roles", "Define what a role may do, and assign it in a project.", guarded("New role", mayDefine, () => showRole(), question, "primary")),
+    heading(
+      "Roles",
+      "Define what a role may do, and assign it in a project.",
+      guarded("New role", mayDefine, () => showRole(), question, "primary"),
+    ),
     rows.length ? table(["Role", "May", "Assigned to", ""], rows) : h("p", { className: "empty" }, "Only members of Acme see its roles."),
   ];
 }
@@ -196,9 +279,17 @@ async function rolesPage() {
 function navigation(folders) {
   function link(name, label, page, folder = "") {
     const ariaCurrent = state.page === page && state.folder === folder ? "page" : null;
-    return Object.assign(button([icon(name), label], () => go({ page, folder })), { ariaCurrent });
+    return Object.assign(
+      button([icon(name), label], () => go({ page, folder })),
+      { ariaCurrent },
+    );
   }
-  const tree = (list) => h("ul", {}, list.map((f) => h("li", {}, link("folder", f.name, "documents", f.id), tree(folders.filter((child) => child.parent === f.id)))));
+  const tree = (list) =>
+    h(
+      "ul",
+      {},
+      list.map((f) => h("li", {}, link("folder", f.name, "documents", f.id), tree(folders.filter((child) => child.parent === f.id)))),
+    );
   // A user may see a folder without seeing its parent.
   const tops = folders.filter((f) => !folders.some((other) => other.id === f.parent));
   const projects = [...new Set(tops.map((f) => f.project))];
@@ -226,7 +317,12 @@ async function go(changes) {
 
 const directory = await api("GET", "/directory");
 const names = new Map(directory.people);
-userMenu.append(...options(directory.personas.map(([id, trait]) => [id, `${names.get(id)}, ${trait}`]), state.user));
+userMenu.append(
+  ...options(
+    directory.personas.map(([id, trait]) => [id, `${names.get(id)}, ${trait}`]),
+    state.user,
+  ),
+);
 userMenu.onchange = () => {
   sessionStorage.user = userMenu.value;
   main.replaceChildren();

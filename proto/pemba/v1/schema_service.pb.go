@@ -833,9 +833,12 @@ type DiffSchemaRequest struct {
 	// See WriteSchemaRequest.allow_unused_values.
 	AllowUnusedValues bool `protobuf:"varint,6,opt,name=allow_unused_values,json=allowUnusedValues,proto3" json:"allow_unused_values,omitempty"`
 	// See WriteSchemaRequest.constraints.
-	Constraints   *Constraints `protobuf:"bytes,7,opt,name=constraints,proto3" json:"constraints,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Constraints *Constraints `protobuf:"bytes,7,opt,name=constraints,proto3" json:"constraints,omitempty"`
+	// A private permission that the impact includes, such as "document#_edit_access". By default it
+	// includes none.
+	PrivatePermission string `protobuf:"bytes,8,opt,name=private_permission,json=privatePermission,proto3" json:"private_permission,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *DiffSchemaRequest) Reset() {
@@ -915,6 +918,13 @@ func (x *DiffSchemaRequest) GetConstraints() *Constraints {
 		return x.Constraints
 	}
 	return nil
+}
+
+func (x *DiffSchemaRequest) GetPrivatePermission() string {
+	if x != nil {
+		return x.PrivatePermission
+	}
+	return ""
 }
 
 // DiffSchemaResponse lists the differences.
@@ -1796,7 +1806,9 @@ type ObjectType_Relation struct {
 	SubjectKinds []*ObjectType_SubjectKind `protobuf:"bytes,4,rep,name=subject_kinds,json=subjectKinds,proto3" json:"subject_kinds,omitempty"`
 	// How it is computed, such as "viewer + parent->view". It is empty for a relation that consists
 	// only of its tuples.
-	Expression    string `protobuf:"bytes,5,opt,name=expression,proto3" json:"expression,omitempty"`
+	Expression string `protobuf:"bytes,5,opt,name=expression,proto3" json:"expression,omitempty"`
+	// True for a private permission, which is a building block that applications should not check.
+	Private       bool `protobuf:"varint,6,opt,name=private,proto3" json:"private,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1864,6 +1876,13 @@ func (x *ObjectType_Relation) GetExpression() string {
 		return x.Expression
 	}
 	return ""
+}
+
+func (x *ObjectType_Relation) GetPrivate() bool {
+	if x != nil {
+		return x.Private
+	}
+	return false
 }
 
 // SubjectKind is a kind of subject that a relation accepts.
@@ -2123,11 +2142,11 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x04line\x18\x02 \x01(\x05R\x04line\x12\x16\n" +
 	"\x06column\x18\x03 \x01(\x05R\x06column\x12\x12\n" +
 	"\x04word\x18\x04 \x01(\tR\x04word\x12\x12\n" +
-	"\x04hint\x18\x05 \x01(\tR\x04hint\"\xb5\x03\n" +
+	"\x04hint\x18\x05 \x01(\tR\x04hint\"\xcf\x03\n" +
 	"\n" +
 	"ObjectType\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12;\n" +
-	"\trelations\x18\x02 \x03(\v2\x1d.pemba.v1.ObjectType.RelationR\trelations\x1a\xc1\x01\n" +
+	"\trelations\x18\x02 \x03(\v2\x1d.pemba.v1.ObjectType.RelationR\trelations\x1a\xdb\x01\n" +
 	"\bRelation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
@@ -2137,7 +2156,8 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\rsubject_kinds\x18\x04 \x03(\v2 .pemba.v1.ObjectType.SubjectKindR\fsubjectKinds\x12\x1e\n" +
 	"\n" +
 	"expression\x18\x05 \x01(\tR\n" +
-	"expression\x1a\x91\x01\n" +
+	"expression\x12\x18\n" +
+	"\aprivate\x18\x06 \x01(\bR\aprivate\x1a\x91\x01\n" +
 	"\vSubjectKind\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x1a\n" +
 	"\brelation\x18\x02 \x01(\tR\brelation\x12\x1a\n" +
@@ -2145,7 +2165,7 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x06caveat\x18\x04 \x01(\tR\x06caveat\x12\x1e\n" +
 	"\n" +
 	"expiration\x18\x05 \x01(\bR\n" +
-	"expiration\"\xb9\x02\n" +
+	"expiration\"\xe8\x02\n" +
 	"\x11DiffSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\tR\x06schema\x127\n" +
@@ -2154,7 +2174,8 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\vimpact_time\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
 	"impactTime\x12.\n" +
 	"\x13allow_unused_values\x18\x06 \x01(\bR\x11allowUnusedValues\x127\n" +
-	"\vconstraints\x18\a \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\"\xd1\x03\n" +
+	"\vconstraints\x18\a \x01(\v2\x15.pemba.v1.ConstraintsR\vconstraints\x12-\n" +
+	"\x12private_permission\x18\b \x01(\tR\x11privatePermission\"\xd1\x03\n" +
 	"\x12DiffSchemaResponse\x120\n" +
 	"\achanges\x18\x01 \x03(\v2\x16.pemba.v1.SchemaChangeR\achanges\x122\n" +
 	"\aorphans\x18\x02 \x03(\v2\x18.pemba.v1.OrphanedTuplesR\aorphans\x123\n" +

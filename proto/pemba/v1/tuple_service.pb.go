@@ -582,8 +582,10 @@ type PreviewWriteRequest struct {
 	Updates []*Update `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
 	// See WriteRequest.allow_older_models.
 	AllowOlderModels bool `protobuf:"varint,3,opt,name=allow_older_models,json=allowOlderModels,proto3" json:"allow_older_models,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// See DiffSchemaRequest.private_permission.
+	PrivatePermission string `protobuf:"bytes,4,opt,name=private_permission,json=privatePermission,proto3" json:"private_permission,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *PreviewWriteRequest) Reset() {
@@ -635,6 +637,13 @@ func (x *PreviewWriteRequest) GetAllowOlderModels() bool {
 		return x.AllowOlderModels
 	}
 	return false
+}
+
+func (x *PreviewWriteRequest) GetPrivatePermission() string {
+	if x != nil {
+		return x.PrivatePermission
+	}
+	return ""
 }
 
 // PreviewWriteResponse is what a write would change.
@@ -2456,11 +2465,12 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\acreated\x18\x01 \x01(\x04R\acreated\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\x04R\achanged\x12\x18\n" +
 	"\adeleted\x18\x03 \x01(\x04R\adeleted\x12\x1c\n" +
-	"\tunchanged\x18\x04 \x01(\x04R\tunchanged\"\x87\x01\n" +
+	"\tunchanged\x18\x04 \x01(\x04R\tunchanged\"\xb6\x01\n" +
 	"\x13PreviewWriteRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
 	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12,\n" +
-	"\x12allow_older_models\x18\x03 \x01(\bR\x10allowOlderModels\"\xc6\x02\n" +
+	"\x12allow_older_models\x18\x03 \x01(\bR\x10allowOlderModels\x12-\n" +
+	"\x12private_permission\x18\x04 \x01(\tR\x11privatePermission\"\xc6\x02\n" +
 	"\x14PreviewWriteResponse\x12<\n" +
 	"\vpermissions\x18\x01 \x03(\v2\x1a.pemba.v1.PermissionImpactR\vpermissions\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1a\n" +

@@ -496,6 +496,7 @@ class ObjectTypeRelation(TypedDict):
     subjects: list[str]
     subjectKinds: list[ObjectTypeSubjectKind]
     expression: str
+    private: bool
 
 
 class ObjectTypeSubjectKind(TypedDict):

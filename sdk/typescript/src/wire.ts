@@ -474,6 +474,7 @@ export interface ObjectTypeRelation {
   subjects: string[];
   subjectKinds: ObjectTypeSubjectKind[];
   expression: string;
+  private: boolean;
 }
 
 export interface ObjectTypeSubjectKind {

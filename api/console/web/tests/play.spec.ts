@@ -61,7 +61,12 @@ test("a counterexample is loaded with one click", async ({ page, state }) => {
 
 test("a proof that does not cover cycles is counted separately", async ({ page, state }) => {
   await replace(page, "Schema", "manage + reader", "manage + (reader - parent->view)\nrelation parent: notebook");
-  await replace(page, "Assertions", "never:", "single: [notebook#parent]\nacyclic: [notebook#parent]\nnever:\n  - notebook: manage - owner");
+  await replace(
+    page,
+    "Assertions",
+    "never:",
+    "single: [notebook#parent]\nacyclic: [notebook#parent]\nnever:\n  - notebook: manage - owner",
+  );
   await expect(state).toHaveText("All 3 assertions hold, 1 invariant proved, 2 invariants proved for data without cycles");
 });
 

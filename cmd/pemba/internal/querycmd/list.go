@@ -144,7 +144,8 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 	if err != nil {
 		return err
 	}
-	l := &list{env: env, onlyCounts: o.count, subjects: true, name: func(id string) string { return tuple.Subject{Type: typ, ID: id, Relation: relation}.String() }}
+	name := func(id string) string { return tuple.Subject{Type: typ, ID: id, Relation: relation}.String() }
+	l := &list{env: env, onlyCounts: o.count, subjects: true, name: name}
 	return l.printAll(s, s.ListSubjects(ctx, client.ListSubjectsRequest{
 		Object: object, Permission: args[1], SubjectType: typ, SubjectRelation: relation,
 		IDPrefix: r.IDPrefix, Context: r.Context, Contextual: r.Contextual, Consistency: r.Consistency, Limit: r.Limit, Page: &l.page,

@@ -92,6 +92,7 @@ type diffOptions struct {
 	cli.ConsistencyFlags
 	impact     bool
 	impactTime time.Duration
+	private    string
 	questions  string
 	failOn     failOnFlags
 }
@@ -100,12 +101,13 @@ func (o *diffOptions) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.BoolVar(&o.impact, "impact", false, "also show who would gain and lose access")
 	f.DurationVar(&o.impactTime, "impact-time", 0, "like --impact, but compare for this time, up to 30s")
+	f.StringVar(&o.private, "impact-private", "", "like --impact, but include the private permission `TYPE#NAME`")
 	f.StringVar(&o.questions, "questions", "", "also show which checks in this `FILE` would be decided differently; - is standard input")
 	o.ConsistencyFlags.Add(cmd)
 	o.failOn.add(cmd)
 }
 
-func (o *diffOptions) wantsImpact() bool { return o.impact || o.impactTime != 0 }
+func (o *diffOptions) wantsImpact() bool { return o.impact || o.impactTime != 0 || o.private != "" }
 
 // diffSchema compares the schema in the named file with the tenant's current schema.
 func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, o *diffOptions) error {
@@ -123,7 +125,7 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 		return err
 	}
 	request := cli.DiffRequest(env.Tenant, file, consistency)
-	request.Impact = o.wantsImpact()
+	request.Impact, request.PrivatePermission = o.wantsImpact(), o.private
 	if o.impactTime != 0 {
 		request.ImpactTime = durationpb.New(o.impactTime)
 		// The timeout is split among the servers, and each of them needs the whole time for the comparison.

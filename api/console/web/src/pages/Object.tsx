@@ -149,7 +149,9 @@ function Who({ object, onChange, ...chosen }: Choice) {
   const permission = chosen.permission || usualPermissionOf(types, object.type);
   const kinds = [...subjectTypesOf(types).map((value) => ({ value })), ...usersetsOf(types).map((value) => ({ value, detail: "groups" }))];
   const kind = chosen.kind || kinds[0]?.value || object.type;
-  const permissions = relationsOf(types, object.type).map((r) => ({ value: r.name, detail: r.permission ? "permission" : "relation" }));
+  const permissions = relationsOf(types, object.type)
+    .filter((r) => !r.private || r.name === permission)
+    .map((r) => ({ value: r.name, detail: r.permission ? "permission" : "relation" }));
   return (
     <>
       <div className="choices">

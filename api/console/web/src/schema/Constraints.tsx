@@ -12,7 +12,7 @@ export function Constraints({ results }: { results: ConstraintResult[] }) {
   if (!results.length)
     return (
       <Empty icon={ShieldCheck} title="This tenant has no constraints.">
-        To add some, write a validation file with the keys single or never, using pemba schema write.
+        To add some, write a validation file with the keys single, acyclic or never, using pemba schema write.
       </Empty>
     );
   return (

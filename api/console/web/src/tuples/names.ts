@@ -60,9 +60,9 @@ export function tupleText(tuple: Tuple) {
 /** Returns the relations and permissions of a type, or of all types if type is "". */
 export const relationsOf = (types: ObjectType[], type: string) => types.filter((t) => !type || t.name === type).flatMap((t) => t.relations);
 
-/** Returns the names of a type's permissions and computed relations. If it has none, it returns all its relations. */
+/** Returns the names of a type's public permissions and computed relations. If it has none, it returns all its relations. */
 export function permissionsOf(types: ObjectType[], type: string) {
-  const all = relationsOf(types, type);
+  const all = relationsOf(types, type).filter((r) => !r.private);
   const computed = all.filter((r) => r.permission || r.expression);
   return (computed.length ? computed : all).map((r) => r.name);
 }
