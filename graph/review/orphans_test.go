@@ -116,7 +116,7 @@ func TestFindOrphans_EqualsTheOracleOnRandomWorlds(t *testing.T) {
 // The preview of an offboarding lists all that the subject keeps, whether it is marked or not.
 func TestRun_WithHiddenTuplesEqualsTheOracle(t *testing.T) {
 	marked := 0
-	forEachDeparture(t, 360, func(d *departure) {
+	forEachDeparture(t, 840, func(d *departure) {
 		r := run(t, d.Graph, oracletest.ViewOf(t, d.Store, d.rev), d.question)
 		for atom, bounds := range d.solve(&d.after, d.question.Target) {
 			if got, want := outcomeIn(r, d.question.Target, atom), outcomes[bounds.Value()]; got != want {

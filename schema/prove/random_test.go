@@ -145,8 +145,13 @@ func (tr *trial) isCovered(invariant *schema.Invariant, tuples []tuple.Tuple, su
 			enter(typ, e.Name)
 		case *schema.Arrow:
 			for _, t := range tr.schema.Definition(typ).Relation(e.Tupleset).Types {
-				if tr.schema.Definition(t.Type).Relation(e.Target) != nil {
-					tuplesets[schema.RelationName{Type: typ, Name: e.Tupleset}] = true
+				if tr.schema.Definition(t.Type).Relation(e.Names()[1]) == nil {
+					continue
+				}
+				tuplesets[schema.RelationName{Type: typ, Name: e.Tupleset}] = true
+				if rest := e.Rest(); rest != nil {
+					walk(t.Type, r, rest)
+				} else {
 					enter(t.Type, e.Target)
 				}
 			}
