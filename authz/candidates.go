@@ -47,7 +47,7 @@ func (tn *Tenant) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 		err = r.ContextualOnly.verify(ev.graph, ev.view, r.Subject)
 	}
 	if err == nil {
-		err = ev.oldSyncs.requireUnused(ev.graph, r.Type, r.Permission)
+		err = ev.gaps.requireUnaffected(ev.graph, r.Type, r.Permission)
 	}
 	if err != nil {
 		ev.recordList(ctx, &entry, err)

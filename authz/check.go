@@ -143,6 +143,9 @@ func (tn *Tenant) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, 
 	var ev Evaluator
 	err := ev.open(ctx, tn, r.Model, r.Consistency)
 	if err == nil {
+		err = ev.gaps.requireAllCopied(r.Questions)
+	}
+	if err == nil {
 		err = r.ContextualOnly.verifyBatch(ev.graph, ev.view, r.Questions)
 	}
 	if err != nil {
@@ -177,7 +180,11 @@ type Trace struct {
 // ScopeRead.
 func (tn *Tenant) TraceBatch(ctx context.Context, r BatchRequest, use func(Trace)) (BatchAnswer, error) {
 	var ev Evaluator
-	if err := ev.open(ctx, tn, r.Model, r.Consistency); err != nil {
+	err := ev.open(ctx, tn, r.Model, r.Consistency)
+	if err == nil {
+		err = ev.gaps.requireAllCopied(r.Questions)
+	}
+	if err != nil {
 		ev.recordFailures(ctx, &r, 0, err)
 		return BatchAnswer{}, err
 	}

@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -58,7 +59,12 @@ func (tn *Tenant) view(ctx context.Context, c Consistency) (store.View, error) {
 	case LatestOrAny:
 		err = tn.log.catchUpOrFallBack(ctx)
 	default:
-		return tn.viewOfToken(ctx, c)
+		v, err := tn.viewOfToken(ctx, c)
+		if err != nil && hasReason(err, apierr.ForeignToken) && tn.service.IsEdge() {
+			// The cluster may have been restored, and have issued the token since. Catching up fails in that case.
+			err = cmp.Or(tn.log.catchUp(ctx), err)
+		}
+		return v, err
 	}
 	if err != nil {
 		return store.View{}, err

@@ -19,7 +19,7 @@ import (
 // constraintsRecord is the key of the record that holds a tenant's Constraints in JSON. store.SingleRecord repeats
 // its relations for Apply. A command that changes either also writes the schema record, so a command that
 // requires an unchanged schema also requires unchanged constraints.
-const constraintsRecord = "constraints"
+const constraintsRecord = store.ConstraintsRecord
 
 // proofBytes estimates the memory of the search for one proof, which package prove limits.
 const proofBytes = 32 << 20

@@ -265,6 +265,8 @@ func (tn *Tenant) awaitCursor(ctx context.Context, from string, query [16]byte) 
 	cur, ok := parseCursor(from, tn.log.Store().Secret())
 	digest, incarnation := tn.log.clusterIncarnation()
 	switch {
+	case !ok && tn.log.isCopy():
+		return cur, foreignCursor()
 	case !ok:
 		return cur, malformedCursor(from)
 	case cur.query != query:
@@ -279,6 +281,9 @@ func (tn *Tenant) awaitCursor(ctx context.Context, from string, query [16]byte) 
 func malformedCursor(text string) *Error {
 	return cursorError(apierr.MalformedCursor, text, "this is not a cursor of this cluster", "send the cursor exactly as you received it")
 }
+
+// foreignCursor returns the error of an edge for a cursor that it cannot verify, and that a node may have signed.
+func foreignCursor() *Error { return AskCluster("no edge of this tenant has issued the cursor") }
 
 func cursorError(reason apierr.Reason, text, message, fix string) *Error {
 	return &Error{Reason: reason, Field: "cursor", Value: text, Message: message, Fix: fix}

@@ -272,6 +272,11 @@ func nodeError(err error) *Error {
 			Fix: "try again later", Err: err}
 	case is(commitlog.ErrNoDatabase):
 		return &Error{Reason: apierr.NoDatabase, Message: "the database is not available at the moment", Fix: "try again later", Err: err}
+	case is(commitlog.ErrNoCluster):
+		return &Error{Reason: apierr.NoLeader, Message: "this edge cannot learn the latest revision from its cluster at the moment",
+			Fix: "try again later, or use the consistency any", Err: err}
+	case is(commitlog.ErrNotCopied):
+		return AskCluster("an edge answers only questions about the tuples that it copies")
 	case is(commitlog.ErrDamaged):
 		return &Error{Reason: apierr.TenantDamaged, Message: "the stored data of this tenant cannot be read",
 			Fix: "ask the operator, who finds the cause in the node's log", Err: err}
@@ -317,6 +322,10 @@ func (tn *Tenant) viewError(err error) *Error {
 		return tn.log.unknownTenant(tn.name)
 	case errors.Is(err, store.ErrDropped):
 		return notReady()
+	case errors.Is(err, store.ErrHorizon) && tn.log.isCopy():
+		e := AskCluster("the token's revision is older than the history of this edge")
+		e.Err = err
+		return e
 	case errors.Is(err, store.ErrHorizon):
 		return &Error{Reason: apierr.TokenTooOld, Message: "the token's revision is no longer readable",
 			Fix: "read with a newer token or another consistency", Err: err}

@@ -24,8 +24,8 @@ type Evaluator struct {
 	recording recording
 	// watermark belongs to Time.
 	watermark store.Watermark
-	// oldSyncs makes the questions fail that depend on these syncs.
-	oldSyncs oldSyncs
+	// gaps makes the questions fail for which the view may lack tuples.
+	gaps gaps
 
 	// Model is the ID of the store's model. It is empty if the ModelSelector was the zero value.
 	Model string
@@ -97,7 +97,7 @@ func (ev *Evaluator) use(ctx context.Context, tn *Tenant, v store.View, g *graph
 	}
 	ev.view, ev.graph, ev.Token = v, g, token
 	ev.Time, ev.watermark = now.Time(), now.Watermark
-	ev.oldSyncs = tn.oldSyncs(v, ev.mode)
+	ev.gaps = tn.gaps(v, ev.mode)
 	return nil
 }
 
@@ -128,7 +128,7 @@ func (ev *Evaluator) Validate(ctx context.Context, q *Question, contextual []tup
 
 // check answers one question, and counts and logs the result.
 func (ev *Evaluator) check(ctx context.Context, q *Question, contextual []tuple.Tuple) (Answer, error) {
-	if err := ev.oldSyncs.requireUnused(ev.graph, q.Object.Type, q.Permission); err != nil {
+	if err := ev.gaps.requireUnaffected(ev.graph, q.Object.Type, q.Permission); err != nil {
 		ev.recordCheck(ctx, q, contextual, &Answer{}, err)
 		return Answer{}, err
 	}
@@ -170,7 +170,7 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 			if buffer.results[i].Err != nil {
 				out[i].Err = questionErrorFor(ctx, buffer.results[i].Err)
 			}
-			if err := ev.oldSyncs.requireUnused(ev.graph, qs[i].Object.Type, qs[i].Permission); err != nil {
+			if err := ev.gaps.requireUnaffected(ev.graph, qs[i].Object.Type, qs[i].Permission); err != nil {
 				out[i] = BatchResult{Err: err}
 			}
 		}
@@ -190,7 +190,7 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 
 // trace answers one question without the cache, and also returns the steps of its evaluation.
 func (ev *Evaluator) trace(ctx context.Context, t *task, q *Question, contextual []tuple.Tuple) (Answer, *Step, error) {
-	if err := ev.oldSyncs.requireUnused(ev.graph, q.Object.Type, q.Permission); err != nil {
+	if err := ev.gaps.requireUnaffected(ev.graph, q.Object.Type, q.Permission); err != nil {
 		return Answer{}, nil, err
 	}
 	e, err := ev.graph.Explain(ctx, ev.view, &graph.Question{

@@ -50,7 +50,11 @@ func (tn *Tenant) Expand(ctx context.Context, r ExpandRequest, use func(*Expansi
 // Expand computes the tree of a permission at the Evaluator's view, and passes it to use as
 // Tenant.Expand does. It ignores the request's consistency.
 func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
-	if err := ev.oldSyncs.requireUnused(ev.graph, r.Object.Type, r.Permission); err != nil {
+	if ev.gaps.isPartial() {
+		// A tree also shows tuples that no decision depends on.
+		return AskCluster("this edge copies only some permissions, so it cannot expand any")
+	}
+	if err := ev.gaps.requireUnaffected(ev.graph, r.Object.Type, r.Permission); err != nil {
 		return err
 	}
 	t := &task{scheduler: ev.service.scheduler}
@@ -169,6 +173,9 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 		if err := RightsOf(ctx).requireIn(tn.name.shown, ScopeAudit, "the audit trail"); err != nil {
 			return nil, err
 		}
+		if tn.log.isCopy() {
+			return nil, AskCluster("an edge has no audit trail")
+		}
 	}
 	v, g, err := tn.viewAndGraph(ctx, r.Consistency)
 	if err == nil && r.Model.ID != "" {
@@ -178,7 +185,7 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 		err = r.ContextualOnly.verify(g, v, r.Subject)
 	}
 	if err == nil {
-		err = tn.oldSyncs(v, r.Consistency.Mode).requireUnused(g, r.Object.Type, r.Permission)
+		err = tn.gaps(v, r.Consistency.Mode).requireUnaffected(g, r.Object.Type, r.Permission)
 	}
 	if err != nil {
 		return nil, err
@@ -198,6 +205,10 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	// A failed check can still be explained if it has a root step. Its error is reported below.
 	if why.Root == nil {
 		return nil, questionErrorFor(ctx, err)
+	}
+	if tn.log.isPartial() {
+		// The IDs may appear in tuples that were not copied.
+		why.Unknown = nil
 	}
 	if err := why.FindAllAccess(ctx, g, v, &q); err != nil {
 		return nil, questionErrorFor(ctx, err)

@@ -17,19 +17,25 @@ const (
 // errLostLeader says that the node has no leader. commitlog.ErrNotLeader can also mean that the leader is slow.
 var errLostLeader = errors.New("the node has lost its leader")
 
-// DefaultMode returns the mode for requests that name none, in the APIs whose clients expect to read their
-// own writes. It is Latest unless Options.FallBackToAny is set.
+// A DefaultConsistency selects the mode of requests that name none, in the APIs whose clients expect to read their own writes.
+type DefaultConsistency uint8
+
+// These values select the modes Latest, LatestOrAny and Any.
+const (
+	DefaultLatest DefaultConsistency = iota
+	DefaultLatestOrAny
+	DefaultAny
+)
+
+// DefaultMode returns the mode that Options.DefaultConsistency selects.
 func (s *Service) DefaultMode() ConsistencyMode {
-	if s.opts.FallBackToAny {
-		return LatestOrAny
-	}
-	return Latest
+	return [...]ConsistencyMode{DefaultLatest: Latest, DefaultLatestOrAny: LatestOrAny, DefaultAny: Any}[s.opts.DefaultConsistency]
 }
 
 // catchUpOrFallBack waits as catchUp does. If the node has no leader, it accepts the local data instead, provided
 // that the data is within Options.MaxStaleness and the caller can be told its age.
 func (l *openLog) catchUpOrFallBack(ctx context.Context) error {
-	if l.service.DefaultMode() == Latest {
+	if l.service.DefaultMode() != LatestOrAny {
 		return l.catchUp(ctx)
 	}
 	err := l.readIndexWhileLed(ctx)

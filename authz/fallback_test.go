@@ -67,7 +67,11 @@ func TestDefaultMode_FallsBackOnlyWithoutALeader(t *testing.T) {
 				node.waiting = func() { node.hasLeader.Store(false) }
 			}
 			var told []time.Duration
-			s := New(node, w.checker, Options{FallBackToAny: !c.isOff, MaxStaleness: time.Hour, ReportAge: func(_ context.Context, age time.Duration) bool {
+			mode := DefaultLatestOrAny
+			if c.isOff {
+				mode = DefaultLatest
+			}
+			s := New(node, w.checker, Options{DefaultConsistency: mode, MaxStaleness: time.Hour, ReportAge: func(_ context.Context, age time.Duration) bool {
 				told = append(told, age)
 				return !c.hasNoHeaders
 			}})

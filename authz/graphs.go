@@ -170,6 +170,11 @@ func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (
 		return nil, err
 	case ctx.Err() != nil:
 		return nil, contextError(context.Cause(ctx))
+	case tn.log.isCopy():
+		// The cluster may run a later version, or have more memory.
+		e := AskCluster("this edge cannot compile the schema")
+		e.Err = fmt.Errorf("compile a schema at revision %d: %w", v.Revision(), err)
+		return nil, e
 	}
 	return nil, internal(fmt.Errorf("compile a schema at revision %d: %w", v.Revision(), err))
 }

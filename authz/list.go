@@ -166,7 +166,7 @@ func (tn *Tenant) list(ctx context.Context, model ModelSelector, c Consistency, 
 	}
 	if err == nil {
 		// The entry of a list of subjects has an object, and that of a list of objects has only a type.
-		err = origin.oldSyncs.requireUnused(p.graph, cmp.Or(entry.Object.Type, entry.Type), entry.Permission)
+		err = origin.gaps.requireUnaffected(p.graph, cmp.Or(entry.Object.Type, entry.Type), entry.Permission)
 	}
 	if err != nil {
 		origin.recordList(ctx, &entry, err)
@@ -198,7 +198,7 @@ func (ev *Evaluator) openPage(ctx context.Context, tn *Tenant, model ModelSelect
 	ev.view = p.view
 	ev.Token = tn.log.token(p.view)
 	ev.Time = p.now
-	ev.oldSyncs = tn.oldSyncs(p.view, Exactly)
+	ev.gaps = tn.gaps(p.view, Exactly)
 	return p, nil
 }
 

@@ -279,6 +279,10 @@ func (tn *Tenant) modelGraph(ctx context.Context, v store.View, model string) (g
 	if text == nil {
 		return nil, "", unknownModel(model)
 	}
+	if tn.log.isPartial() {
+		// The copy has the tuples that the newest model needs. An older one may have bans in others.
+		return nil, "", AskCluster("this edge copies only some permissions, so it answers only in the newest model")
+	}
 	g, err = tn.graphOfText(ctx, v, text)
 	return g, model, err
 }

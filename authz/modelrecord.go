@@ -17,13 +17,13 @@ import (
 // ever change.
 const (
 	// modelsKey is the key of the ID of the newest model.
-	modelsKey = "openfga/models"
+	modelsKey = store.NewestModelRecord
 	// modelKey is followed by a model's ID. The value is the digest of the model's text, the digest of
 	// its original, and the ID of the previous model.
-	modelKey = "openfga/model/"
+	modelKey = store.ModelRecordPrefix
 	// contentKey is followed by a SHA-256 digest in hex. The value is the text or the original with
 	// this digest, which equal models share.
-	contentKey = "openfga/content/"
+	contentKey = store.ModelContentPrefix
 	// assertionsKey is followed by a model's ID.
 	assertionsKey = "openfga/assertions/"
 )

@@ -121,6 +121,9 @@ func (tn *Tenant) permissionsEvaluator(ctx context.Context, r *CheckRequest) (*E
 	if err == nil {
 		err = r.ContextualOnly.verify(ev.graph, ev.view, r.Subject)
 	}
+	if err == nil {
+		err = ev.gaps.requireActionsCopied(ev.Schema(), r.Object.Type)
+	}
 	if err != nil {
 		entry := permissionsEntry(&r.Question, r.Contextual)
 		ev.recordList(ctx, &entry, err)

@@ -159,6 +159,21 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, tenant string, r R
 	return rs, nil
 }
 
+// ReadIndex returns a token that includes every write that was acknowledged before the call, and the node's time. A replica
+// that has reached both can answer at Latest.
+func (tn *Tenant) ReadIndex(ctx context.Context) (token string, now time.Time, err error) {
+	v, err := tn.view(ctx, Consistency{Mode: Latest})
+	if err != nil {
+		return "", now, err
+	}
+	reading, err := tn.log.readClock(ctx)
+	if err != nil {
+		return "", now, err
+	}
+	tn.service.replicas.readIndexTime(v.Incarnation()).Store(time.Now().UnixNano())
+	return tn.log.token(v), time.Unix(0, reading.Time()), nil
+}
+
 // replicaTypes returns the object types that the permissions depend on at v, or nil if there are no
 // permissions. A permission that the schema lacks adds no types. unknown is the error for the first
 // such permission.

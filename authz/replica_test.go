@@ -69,8 +69,8 @@ func TestReplica_SendsASnapshotAndThenChanges(t *testing.T) {
 		!last.Counted || last.Tuples != 2 {
 		t.Fatalf("%d tuples at revision %d, %v; the last message is %+v", n, rev, err, last)
 	}
-	if len(s.Secret()) > 0 || s.Horizon() != s.Revision() || len(s.Tenants()) != 1 {
-		t.Error("the snapshot contains a secret, history or other tenants")
+	if string(s.Secret()) == string(w.own.Store().Secret()) || s.Horizon() != s.Revision() || len(s.Tenants()) != 1 {
+		t.Error("the snapshot contains the cluster's secret, history or other tenants")
 	}
 	c.Ping(t.Context(), 1)
 	part := c.next(t, func(p ReplicaPart) bool { return p.Ping == 1 })

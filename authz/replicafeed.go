@@ -22,6 +22,8 @@ const (
 	minMessageInterval = 5 * time.Millisecond
 	// maxPositionDelay is how long a feed may wait before it announces revisions without changes.
 	maxPositionDelay = 50 * time.Millisecond
+	// hurryPeriod is how long after a call of ReadIndex a feed announces them at once, because edges wait for them.
+	hurryPeriod = 10 * time.Second
 	// heartbeatInterval is the maximum time between two messages of a snapshot, and between two
 	// checks that the node is fresh.
 	heartbeatInterval = time.Second
@@ -191,7 +193,7 @@ func (f *replicaFeed) run(ctx context.Context) error {
 		// Wait for a new revision, or until a heartbeat or an announcement is due.
 		deadline := time.Now().Add(heartbeatInterval)
 		if !unpublishedSince.IsZero() {
-			deadline = unpublishedSince.Add(maxPositionDelay)
+			deadline = unpublishedSince.Add(f.positionDelay())
 		}
 		waiting, cancel := context.WithDeadline(ctx, deadline)
 		err := node.Wait(waiting, read+1)
@@ -213,8 +215,8 @@ func (f *replicaFeed) run(ctx context.Context) error {
 			unpublishedSince = now
 		}
 
-		// Publish changes at once, and revisions without changes after maxPositionDelay.
-		if changes.size > 0 || read > published && now.Sub(unpublishedSince) >= maxPositionDelay {
+		// Publish changes at once, and revisions without changes after positionDelay.
+		if changes.size > 0 || read > published && now.Sub(unpublishedSince) >= f.positionDelay() {
 			if now.Sub(countedAt) >= countInterval {
 				n, rev, err := data.CountTuples(f.key.tenant, f.key.incarnation, f.types)
 				// If the store has moved on, a later message carries the number.
@@ -235,6 +237,14 @@ func (f *replicaFeed) run(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// positionDelay returns how long the feed may wait before it announces revisions without changes.
+func (f *replicaFeed) positionDelay() time.Duration {
+	if askedAt := f.tenant.service.replicas.readIndexTime(f.key.incarnation).Load(); time.Since(time.Unix(0, askedAt)) < hurryPeriod {
+		return 0
+	}
+	return maxPositionDelay
 }
 
 // publish adds changes, which may be nil, and wakes the replicas. An error ends the feed.
@@ -300,7 +310,7 @@ func (f *replicaFeed) read(ctx context.Context, data *store.Store, after, until 
 
 // changesBetween does the work of read.
 func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*ReplicaChanges, error) {
-	revisions, next, err := data.Changes(f.key.tenant, f.key.incarnation, after, until, maxWatched)
+	revisions, next, err := data.ReplicaChanges(f.key.tenant, f.key.incarnation, after, until, maxWatched)
 	if err != nil {
 		return nil, f.tenant.watchError(err)
 	}
@@ -372,6 +382,7 @@ func (f *replicaFeed) entry(data *store.Store, r store.Revision) ([]byte, error)
 		// The replica's Apply enforces single relations too. No command fails, because these records come first, and the deletions before the other changes.
 		e.Commands[0].Records = []store.RecordUpdate{{Key: store.SchemaRecord, Value: text, Delete: !exists}, singleRecord(v.SingleRelations())}
 	}
+	e.Commands[0].Records = append(e.Commands[0].Records, r.Records...)
 	if len(last.Updates)+len(last.Records) == 0 {
 		return nil, nil
 	}

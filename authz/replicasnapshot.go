@@ -53,12 +53,20 @@ type replicas struct {
 	keeping work.Budget
 	// waiting is the number of streams that wait for a slot to send their snapshot.
 	waiting atomic.Int32
+	// readIndexTimes belongs to readIndexTime.
+	readIndexTimes [64]atomic.Int64
 
 	// mu guards the fields below.
 	mu   sync.Mutex
 	open map[*ReplicaStream]struct{}
 	// feeds holds the feeds that have replicas and have not failed.
 	feeds map[feedKey]*replicaFeed
+}
+
+// readIndexTime returns when ReadIndex was last called for the tenant with this incarnation, in Unix nanoseconds. Several
+// tenants may share one value.
+func (reg *replicas) readIndexTime(incarnation uint64) *atomic.Int64 {
+	return &reg.readIndexTimes[incarnation%uint64(len(reg.readIndexTimes))]
 }
 
 func (reg *replicas) add(stream *ReplicaStream) {

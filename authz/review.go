@@ -83,7 +83,7 @@ func (s Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) 
 		return err
 	}
 	for _, p := range q.Permissions {
-		if err := cmp.Or(ev.oldSyncs.requireUnused(ev.graph, p.Type, p.Name), Yield(ctx)); err != nil {
+		if err := cmp.Or(ev.gaps.requireUnaffected(ev.graph, p.Type, p.Name), Yield(ctx)); err != nil {
 			return err
 		}
 	}

@@ -84,6 +84,9 @@ func (s Schemas) History(ctx context.Context, c Consistency) (*SchemaHistory, er
 // ReadVersion returns a version in the schema history at a view that satisfies c.
 func (s Schemas) ReadVersion(ctx context.Context, number uint64, c Consistency) (SchemaText, error) {
 	tn := s.tenant
+	if tn.log.isCopy() {
+		return SchemaText{}, AskCluster("an edge has no earlier versions of the schema")
+	}
 	v, err := tn.view(ctx, c)
 	if err != nil {
 		return SchemaText{}, err

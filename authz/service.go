@@ -35,10 +35,8 @@ type Options struct {
 	// false if it cannot tell the caller. It is called only for data that is older than
 	// DefaultMaxStaleness, and when LatestOrAny falls back. If it is nil, such questions are refused.
 	ReportAge func(ctx context.Context, age time.Duration) bool
-	// OldSyncs returns the syncs that are older than their maximum age. It is for a Reader, whose Source lacks the records of syncs.
-	OldSyncs func() []SyncAge
-	// FallBackToAny makes Service.DefaultMode return LatestOrAny.
-	FallBackToAny bool
+	// DefaultConsistency is the result of Service.DefaultMode. The default is Latest.
+	DefaultConsistency DefaultConsistency
 	// ForeignTokensLatest changes AtLeast for tokens of lost writes and of other clusters. Instead of
 	// failing, such requests are answered at Latest.
 	ForeignTokensLatest bool
@@ -178,5 +176,13 @@ func (s *Service) Ready() bool { return s.cluster.Ready() }
 
 // Serving reports whether clients should prefer this node, because it is ready and has had recent
 // contact with a leader. If Options.MaxStaleness is longer than the default, a node that is not
-// serving may still answer at Any and AtLeast.
-func (s *Service) Serving() bool { return s.own.checkFresh() == nil }
+// serving may still answer at Any and AtLeast. An edge exists for such answers, so it is serving for as long as it gives them.
+func (s *Service) Serving() bool {
+	if s.IsEdge() {
+		return s.own.Ready() && s.own.LastContact() <= s.opts.MaxStaleness
+	}
+	return s.own.checkFresh() == nil
+}
+
+// IsEdge reports whether the service answers from copies of another cluster's tenants.
+func (s *Service) IsEdge() bool { return s.opts.Upstream == commitlog.Cluster }

@@ -295,6 +295,9 @@ func (l *openLog) keyOfCursor(from, kind string, request ...string) (string, err
 		return "", nil
 	}
 	c, ok := parseCursor(from, l.Store().Secret())
+	if !ok && l.isCopy() {
+		return "", foreignCursor()
+	}
 	if !ok || from != l.cursorOfKey(string(c.position), kind, request...) {
 		return "", cursorError(apierr.MalformedCursor, from, "this is not a cursor of this request",
 			"send the cursor exactly as you received it, with the same request")

@@ -62,15 +62,9 @@ func (s *Service) syncAgesIn(v store.View, isWanted func(SyncAge) bool) []SyncAg
 	return ages
 }
 
-// oldSyncs holds the syncs of a tenant that are older than their maximum age.
-type oldSyncs []SyncAge
-
 // oldSyncs returns the syncs that are too old now, for a question that is answered from v. An earlier revision would
 // know neither the later reports nor a release, so the newest one decides.
-func (tn *Tenant) oldSyncs(v store.View, mode ConsistencyMode) oldSyncs {
-	if fromStream := tn.service.opts.OldSyncs; fromStream != nil {
-		return fromStream()
-	}
+func (tn *Tenant) oldSyncs(v store.View, mode ConsistencyMode) []SyncAge {
 	if mode == Exactly {
 		if newest, err := tn.log.Store().View(tn.name.stored, 0); err == nil {
 			v = newest
@@ -79,14 +73,12 @@ func (tn *Tenant) oldSyncs(v store.View, mode ConsistencyMode) oldSyncs {
 	return tn.service.syncAgesIn(v, SyncAge.IsTooOld)
 }
 
-// requireUnused returns an error if, by the schema of g, a permission depends on a relation of one of the syncs.
-func (syncs oldSyncs) requireUnused(g *graph.Graph, typ, permission string) error {
-	for _, s := range syncs {
-		if g.DependsOnAny(typ, permission, s.hasRelation) {
-			return &Error{Reason: apierr.SyncTooOld, Metadata: map[string]string{"sync": s.Name},
-				Message: fmt.Sprintf("%s#%s depends on the sync %q, which is %v old and has a max_age of %v", typ, permission, s.Name, s.Age.Round(time.Second), s.MaxAge),
-				Fix:     fmt.Sprintf(`repair the fault that "pemba sync list" shows; in an emergency, "pemba sync release %s" lifts the limit`, s.Name)}
-		}
+// requireUnused returns an error if, by the schema of g, a permission depends on a relation of the sync.
+func (s SyncAge) requireUnused(g *graph.Graph, typ, permission string) error {
+	if !g.DependsOnAny(typ, permission, s.hasRelation) {
+		return nil
 	}
-	return nil
+	return &Error{Reason: apierr.SyncTooOld, Metadata: map[string]string{"sync": s.Name},
+		Message: fmt.Sprintf("%s#%s depends on the sync %q, which is %v old and has a max_age of %v", typ, permission, s.Name, s.Age.Round(time.Second), s.MaxAge),
+		Fix:     fmt.Sprintf(`repair the fault that "pemba sync list" shows; in an emergency, "pemba sync release %s" lifts the limit`, s.Name)}
 }

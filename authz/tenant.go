@@ -3,6 +3,7 @@ package authz
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/pemba-authz/pemba/commitlog"
@@ -70,7 +71,13 @@ type logFinder func(commitlog.Directory, context.Context, string) (commitlog.Log
 // findLog returns a tenant with its log.
 func (s *Service) findLog(ctx context.Context, name tenantName, find logFinder) (Tenant, error) {
 	log, err := find(s.opts.Directory, ctx, name.stored)
-	if err != nil {
+	switch {
+	case errors.Is(err, commitlog.ErrNotCopied) && name.stored == noTenant:
+		// The caller must not learn whether the edge copies a tenant that it may not use.
+		return Tenant{}, unknownTenant(name.shown)
+	case errors.Is(err, commitlog.ErrNotCopied):
+		return Tenant{}, AskCluster(fmt.Sprintf("this edge does not copy the tenant %q", name.shown))
+	case err != nil:
 		return Tenant{}, nodeError(err)
 	}
 	opened := openLog{service: s, Source: log}

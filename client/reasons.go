@@ -336,6 +336,9 @@ const (
 	// ReasonRaftOnly has the code FAILED_PRECONDITION. The node uses a database, so it has no
 	// members, no leader, no files and no backup of all tenants. Do what the message says.
 	ReasonRaftOnly Reason = "RAFT_ONLY"
+	// ReasonAskCluster has the code FAILED_PRECONDITION. This server is an edge, which answers only
+	// questions about what it has copied. Send the request to the cluster.
+	ReasonAskCluster Reason = "ASK_CLUSTER"
 	// ReasonOperationRefused has the code FAILED_PRECONDITION. The leader has refused the operation
 	// for a reason that this node's version does not know. Do what the message says.
 	ReasonOperationRefused Reason = "OPERATION_REFUSED"
@@ -346,8 +349,8 @@ const (
 	// ReasonNotReady has the code UNAVAILABLE. The node is still catching up, or its clock is
 	// wrong. Try another node, or try again later.
 	ReasonNotReady Reason = "NOT_READY"
-	// ReasonStale has the code UNAVAILABLE. The node has had no contact with a leader, or with its
-	// database, for too long. Try another node.
+	// ReasonStale has the code UNAVAILABLE. The node has had no contact with a leader, with its
+	// database or, as an edge, with its cluster, for too long. Try another node.
 	ReasonStale Reason = "STALE"
 	// ReasonNoLeader has the code UNAVAILABLE. The cluster has no leader at the moment. Try again
 	// later.

@@ -161,6 +161,17 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 	}
 }
 
+// ReadIndex returns a consistency token that includes every write to a tenant that was acknowledged before the call, and
+// the server's time. A copy that Replicate has brought up to this token can answer at [Latest]. The key needs the same scopes.
+func (c *Client) ReadIndex(ctx context.Context, tenant string) (token string, now time.Time, err error) {
+	reply, err := c.read(ctx, pb.TupleService_ReadIndex_FullMethodName, &pb.ReadIndexRequest{Tenant: c.tenant(tenant)}, &pb.ReadIndexResponse{})
+	if err != nil {
+		return "", now, err
+	}
+	index := reply.(*pb.ReadIndexResponse) // The reply has the type of the last argument.
+	return index.GetToken(), index.GetTime().AsTime(), nil
+}
+
 // A pinger sends the pings that measure a replica's age, one at a time. An ordinary message may have
 // waited in a buffer for any time. Only the answer to a ping proves that the data was current at some
 // point after the ping was sent.

@@ -34,6 +34,10 @@ var (
 	// ErrNoDatabase means that the database has not confirmed a request. It takes the place of ErrNotLeader
 	// on a node that keeps its log in a database.
 	ErrNoDatabase = errors.New("the database is not available")
+	// ErrNoCluster means that no node has confirmed a request. It takes the place of ErrNotLeader on an edge.
+	ErrNoCluster = errors.New("the cluster is not available")
+	// ErrNotCopied means that an edge lacks what a request needs, and that only its cluster can answer.
+	ErrNotCopied = errors.New("the edge does not copy this")
 	// ErrDamaged means that the stored data of one tenant cannot be read.
 	ErrDamaged = errors.New("the stored data of the tenant is damaged")
 	// ErrNoRoom means that a node cannot load a tenant now, because other loads and requests hold its memory.

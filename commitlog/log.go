@@ -68,7 +68,7 @@ type Trail interface {
 	AuditedRevisionBefore(ctx context.Context, at time.Time) (uint64, error)
 }
 
-// An Upstream is what confirms that the data of a Log is up to date. It only selects the errors.
+// An Upstream is what confirms that the data of a Log is up to date.
 type Upstream struct {
 	// Name completes the words "no contact with".
 	Name string
@@ -76,10 +76,11 @@ type Upstream struct {
 	ErrAbsent error
 }
 
-// These are the upstreams of a member of a Raft cluster, and of a node that uses a database.
+// These are the upstreams of a member of a Raft cluster, of a node that uses a database, and of an edge.
 var (
 	Leader   = Upstream{"a leader", ErrNotLeader}
 	Database = Upstream{"its database", ErrNoDatabase}
+	Cluster  = Upstream{"its cluster", ErrNoCluster}
 )
 
 // An Actor is what a command records about the caller who has asked for it, for the audit trail.

@@ -24,6 +24,7 @@ const (
 	ProblemLagging      Cause = "lagging"
 	ProblemNoLeader     Cause = "no_leader"
 	ProblemNoDatabase   Cause = "no_database"
+	ProblemNoCopy       Cause = "no_copy"
 	ProblemVoterMissing Cause = "voter_missing"
 	ProblemNodeMissing  Cause = "node_missing"
 	ProblemTwoVoters    Cause = "two_voters"
@@ -59,6 +60,7 @@ var kinds = slices.Concat(derivedKinds, alarmKinds)
 var derivedKinds = []Kind{
 	{ProblemNoLeader, Critical, true},
 	{ProblemNoDatabase, Critical, true},
+	{ProblemNoCopy, Critical, false},
 	{ProblemVoterMissing, Critical, true},
 	{ProblemNodeMissing, Warning, true},
 	{ProblemTwoVoters, Critical, false},

@@ -11,7 +11,7 @@ import (
 // different moments.
 type Health struct {
 	NodeID string
-	// State is Leader, Follower, Candidate or Shutdown with Raft, and StateConnected or StateDisconnected with a database.
+	// State is Leader, Follower, Candidate or Shutdown with Raft, and StateConnected or StateDisconnected with a database and on an edge.
 	State       string
 	Ready       bool
 	ClusterID   string
@@ -33,9 +33,9 @@ type Health struct {
 	AlarmsRaised map[Cause]uint64
 }
 
-// These are the states of a node that uses a database instead of Raft.
+// These are the states of a node that uses a database instead of Raft, and of an edge.
 const (
-	// StateConnected means that the database has recently confirmed a commit of the node.
+	// StateConnected means that the database has recently confirmed a commit of the node, or the cluster a copy of the edge.
 	StateConnected    = "Connected"
 	StateDisconnected = "Disconnected"
 )

@@ -29,12 +29,12 @@ func (r *Replica) ListCandidates(ctx context.Context, q client.CandidatesRequest
 }
 
 // candidates answers q from the local copy. After any error, ok is false and the caller asks the cluster.
-func (d *dataset) candidates(ctx context.Context, q *client.CandidatesRequest, consistency authz.Consistency) (found client.Candidates, ok bool) {
+func (d dataset) candidates(ctx context.Context, q *client.CandidatesRequest, consistency authz.Consistency) (found client.Candidates, ok bool) {
 	question, contextual, ok := questionOf(tuple.Object{}, q.Permission, q.Subject, q.Context, q.Contextual)
 	if !ok {
 		return found, false
 	}
-	a, err := d.reader.ListCandidates(ctx, authz.ListObjectsRequest{
+	a, err := d.Reader.ListCandidates(ctx, authz.ListObjectsRequest{
 		Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
 		ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency, Limit: max(q.Limit, 0),
 	}, q.Through)

@@ -24,7 +24,7 @@ const (
 func (r *Replica) Check(ctx context.Context, q client.CheckRequest) (client.Answer, error) {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	d, consistency, why := r.route(q.Tenant, q.Consistency)
-	if why == local && !r.covers(q.Object.Type, q.Permission) {
+	if why == local && !r.covered.Has(q.Object.Type, q.Permission) {
 		why = notCovered
 	}
 	if why == local {
@@ -49,12 +49,12 @@ func (r *Replica) Allowed(ctx context.Context, o tuple.Object, permission string
 
 // check answers q from the local copy. After any error, ok is false and the caller asks the cluster, so
 // that the errors that users see always come from a server.
-func (d *dataset) check(ctx context.Context, q *client.CheckRequest, consistency authz.Consistency) (answer client.Answer, ok bool) {
+func (d dataset) check(ctx context.Context, q *client.CheckRequest, consistency authz.Consistency) (answer client.Answer, ok bool) {
 	question, contextual, ok := questionOf(q.Object, q.Permission, q.Subject, q.Context, q.Contextual)
 	if !ok {
 		return answer, false
 	}
-	a, err := d.reader.Check(ctx, authz.CheckRequest{
+	a, err := d.Reader.Check(ctx, authz.CheckRequest{
 		Question: question, Contextual: contextual, ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency,
 	})
 	if err != nil {
@@ -77,7 +77,7 @@ func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	d, consistency, why := r.route(q.Tenant, q.Consistency)
 	for i := 0; why == local && i < len(q.Questions); i++ {
-		if !r.covers(q.Questions[i].Object.Type, q.Questions[i].Permission) {
+		if !r.covered.Has(q.Questions[i].Object.Type, q.Questions[i].Permission) {
 			why = notCovered
 		}
 	}
@@ -96,7 +96,7 @@ func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client
 
 // batch answers all checks of q from the local copy. If any of them fails, ok is false and the caller
 // sends the whole batch to the cluster.
-func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, consistency authz.Consistency) (answer client.BatchAnswer, ok bool) {
+func (d dataset) batch(ctx context.Context, q *client.BatchRequest, consistency authz.Consistency) (answer client.BatchAnswer, ok bool) {
 	if len(q.Questions) > maxQuestions {
 		return answer, false
 	}
@@ -112,7 +112,7 @@ func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, consistency
 			return answer, false
 		}
 	}
-	a, err := d.reader.BatchCheck(ctx, request)
+	a, err := d.Reader.BatchCheck(ctx, request)
 	if err != nil {
 		return answer, false
 	}

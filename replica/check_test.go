@@ -1,12 +1,16 @@
 package replica
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -90,16 +94,22 @@ func TestCheck_AsksTheClusterForTheRest(t *testing.T) {
 func TestStatus_CountsQuestionsToAnOldCopy(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, "document:a#viewer@user:ann")
-	r := w.open(Config{})
-	old := r.data.Load()
-	// Close the replica, so that nothing updates the copy.
-	if err := r.Close(); err != nil {
-		t.Fatal(err)
+	// Once isDeaf is set, the replica's stream receives nothing more.
+	var isDeaf atomic.Bool
+	deafen := func(ctx context.Context, d *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer,
+		options ...grpc.CallOption) (grpc.ClientStream, error) {
+		s, err := open(ctx, d, conn, method, options...)
+		if err == nil && d.ClientStreams && d.ServerStreams {
+			s = deafStream{s, &isDeaf}
+		}
+		return s, err
 	}
-	old.fresh.Store(&freshness{pingSentAt: time.Now().Add(-2 * time.Hour)})
-	r.data.Store(old)
+	w.Client = w.dial(client.Config{Addrs: []string{w.server.Addr()}, DialOptions: []grpc.DialOption{grpc.WithChainStreamInterceptor(deafen)}})
+	r := w.open(Config{MaxStaleness: time.Second})
+	isDeaf.Store(true)
+	harness.Eventually(t, "the copy is old", func() bool { return r.Status().Age > 1500*time.Millisecond })
 	q := ask(t, "document:a#view@user:ann", client.Any())
-	exactly := ask(t, "document:a#view@user:ann", client.Exactly(*old.token.Load())) // its key may have been revoked
+	exactly := ask(t, "document:a#view@user:ann", client.Exactly(r.Status().Token)) // its key may have been revoked
 	for _, q := range []client.CheckRequest{q, exactly} {
 		if _, err := r.Check(within(t), q); err != nil {
 			t.Error(err)
@@ -112,6 +122,20 @@ func TestStatus_CountsQuestionsToAnOldCopy(t *testing.T) {
 	texts(r.ListObjects(within(t), client.ListObjectsRequest{Type: "document", Permission: "view", Subject: q.Subject}))
 	if s := r.Status(); s.Remote["stale"] != 4 || s.Ready {
 		t.Errorf("status %+v", s)
+	}
+}
+
+// A deafStream drops all messages that arrive while isDeaf is set.
+type deafStream struct {
+	grpc.ClientStream
+	isDeaf *atomic.Bool
+}
+
+func (s deafStream) RecvMsg(m any) error {
+	for {
+		if err := s.ClientStream.RecvMsg(m); err != nil || !s.isDeaf.Load() {
+			return err
+		}
 	}
 }
 

@@ -102,11 +102,11 @@ func repeat(t *testing.T, r *Replica, q client.BatchRequest, response client.Bat
 	if err := r.Wait(ctx); err != nil {
 		t.Fatal(err)
 	}
-	d := r.data.Load()
+	d := r.follower.Copy()
 	if d == nil {
 		return a, false
 	}
-	reader := authz.NewReader(d, r.config.Tenant, r.checker, authz.Options{Now: func() int64 { return response.Time.UnixNano() }})
+	reader := authz.NewReader(dataset{d}, r.config.Tenant, r.checker, authz.Options{Now: func() int64 { return response.Time.UnixNano() }})
 	request := authz.BatchRequest{Consistency: authz.Consistency{Mode: authz.Exactly, Token: response.Token}}
 	for _, one := range q.Questions {
 		question, _, _ := questionOf(one.Object, one.Permission, one.Subject, one.Context, nil)
@@ -117,8 +117,8 @@ func repeat(t *testing.T, r *Replica, q client.BatchRequest, response client.Bat
 		switch {
 		case err == nil:
 			return a, true
-		case errors.Is(err, errBehind) && r.data.Load() == d && ctx.Err() == nil: // the change is on its way
-		case errors.Is(err, store.ErrHorizon), r.data.Load() != d:
+		case errors.Is(err, errBehind) && r.follower.Copy() == d && ctx.Err() == nil: // the change is on its way
+		case errors.Is(err, store.ErrHorizon), r.follower.Copy() != d:
 			return a, false
 		default:
 			t.Fatal(err)

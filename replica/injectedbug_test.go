@@ -6,9 +6,9 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // TestHistory_CatchesBug makes the server lose one change in 10,000. Comparing answers must detect
@@ -42,15 +42,5 @@ func TestReplica_CountsLostChanges(t *testing.T) {
 		}
 		w.touch(tuples...)
 	}
-	limit := time.After(2 * time.Minute)
-	for r.Status().Lost == 0 {
-		r.mu.Lock()
-		changed := r.changed
-		r.mu.Unlock()
-		select {
-		case <-changed:
-		case <-limit:
-			t.Fatalf("not found: %+v", r.Status())
-		}
-	}
+	harness.Eventually(t, "a lost change is found", func() bool { return r.Status().Lost > 0 })
 }

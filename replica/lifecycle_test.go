@@ -15,6 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/replica/follower"
 	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/test/freeport"
 	"github.com/pemba-authz/pemba/test/harness"
@@ -246,24 +247,9 @@ func TestReplica_MeasuresItsMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer r.Close()
-		if err := r.Wait(within(t)); !errors.Is(err, errTooLarge) {
+		if err := r.Wait(within(t)); !errors.Is(err, follower.ErrTooLarge) {
 			t.Errorf("%d tuples: %v, status %+v", tuples, err, r.Status())
 		}
-	}
-}
-
-// Comparing the number of tuples detects a lost change.
-func TestReplica_FindsLostChanges(t *testing.T) {
-	t.Parallel()
-	w := newWorld(t, "document:a#viewer@user:ann", "document:b#viewer@user:ann")
-	r := w.open(Config{})
-	f := follower{replica: r, data: r.data.Load()}
-	token := *f.data.token.Load()
-	if err := f.handle(&client.ReplicateMessage{Counted: true, Tuples: 2, Token: token}); err != nil {
-		t.Errorf("with the correct number: %v", err)
-	}
-	if err := f.handle(&client.ReplicateMessage{Counted: true, Tuples: 3, Token: token}); !errors.Is(err, errLostChanges) {
-		t.Errorf("with another number: %v", err)
 	}
 }
 

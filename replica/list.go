@@ -28,7 +28,7 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 			return nil, cmp.Or(why, undecided)
 		}
 		return collect(ctx, func() (*authz.List, error) {
-			return d.reader.ListObjects(ctx, authz.ListObjectsRequest{
+			return d.Reader.ListObjects(ctx, authz.ListObjectsRequest{
 				Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
 				ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
@@ -65,7 +65,7 @@ func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest
 			return nil, cmp.Or(why, undecided)
 		}
 		return collect(ctx, func() (*authz.List, error) {
-			return d.reader.ListSubjects(ctx, authz.ListSubjectsRequest{
+			return d.Reader.ListSubjects(ctx, authz.ListSubjectsRequest{
 				Object: q.Object, Permission: q.Permission, Type: q.SubjectType, Relation: q.SubjectRelation,
 				Context: question.Context, Contextual: contextual, Consistency: consistency, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
@@ -99,14 +99,14 @@ func firstError(list iter.Seq2[client.Listed, error]) error {
 // routeList decides whether the local copy can answer a list request. In addition to the conditions of
 // route, the request must not be paged, and its permission must be replicated.
 func (r *Replica) routeList(tenant string, asked client.Consistency, typ, permission,
-	cursor string, page *client.Page) (d *dataset, consistency authz.Consistency, why reason) {
+	cursor string, page *client.Page) (d dataset, consistency authz.Consistency, why reason) {
 	d, consistency, why = r.route(tenant, asked)
 	switch {
 	case why != local:
 		// route has already found a reason to ask the cluster.
 	case cursor != "" || page != nil:
 		why = paged
-	case !r.covers(typ, permission):
+	case !r.covered.Has(typ, permission):
 		why = notCovered
 	}
 	return d, consistency, why

@@ -24,11 +24,11 @@ func TestReplica_LoadsAgainAfterAMemberIsRemoved(t *testing.T) {
 	}
 	defer other.Close()
 	r := w.open(Config{})
-	copied := r.data.Load()
+	copied := r.follower.Copy()
 	if _, err := pb.NewClusterServiceClient(w.Conn()).RemoveNode(within(t), &pb.RemoveNodeRequest{Id: "n2"}); err != nil {
 		t.Fatal(err)
 	}
-	harness.Eventually(t, "a new copy", func() bool { return r.data.Load() != copied && r.Status().Ready })
+	harness.Eventually(t, "a new copy", func() bool { return r.follower.Copy() != copied && r.Status().Ready })
 	if a, err := r.Check(within(t), ask(t, tuple, client.Any())); err != nil || !a.Allowed() {
 		t.Errorf("got the decision %v and the error %v, want allowed", a.Decision, err)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/replica/follower"
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
@@ -56,7 +57,7 @@ func TestCheck_WhileTheCopyIsReplaced(t *testing.T) {
 			}
 		})
 	}
-	copies := map[*dataset]bool{r.data.Load(): true}
+	copies := map[*follower.Copy]bool{r.follower.Copy(): true}
 	for i := range replacements {
 		viewer := fmt.Sprintf("document:a#viewer@user:%d", i)
 		w.touch(viewer)
@@ -65,7 +66,7 @@ func TestCheck_WhileTheCopyIsReplaced(t *testing.T) {
 		revoked[i].Store(&token)
 		n.Add(1)
 		harness.Eventually(t, "a copy with the revocation", func() bool {
-			d := r.data.Load()
+			d := r.follower.Copy()
 			if d == nil || copies[d] {
 				return false
 			}

@@ -16,15 +16,13 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
-	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/tuple"
+	"github.com/pemba-authz/pemba/replica/follower"
 )
 
 // Config configures a Replica. Zero fields have their defaults.
@@ -79,11 +77,6 @@ func (c Config) withDefaults() (Config, error) {
 	if c.MaxStaleness < 0 || c.MaxRemote < 0 || c.MaxBytes < 0 {
 		return c, errors.New("a limit is negative")
 	}
-	for _, p := range c.Permissions {
-		if typ, name, ok := strings.Cut(p, "#"); !ok || !tuple.ValidType(typ) || !tuple.ValidName(name) {
-			return c, fmt.Errorf("permission %q: expected TYPE#PERMISSION, for example document#view", p)
-		}
-	}
 	return c, nil
 }
 
@@ -95,29 +88,13 @@ type Replica struct {
 	checker *check.Checker
 	// log is nil if there is no decision log.
 	log *decisionlog.Log
-	// covered is the set of Config.Permissions. It is nil if all permissions are replicated.
-	covered map[permission]bool
-	// data is the copy that answers requests, or nil if there is none.
-	data atomic.Pointer[dataset]
+	// covered is the set of Config.Permissions.
+	covered  authz.PermissionSet
+	follower *follower.Follower
 	// remote is a semaphore with one element for each request that waits for the cluster.
 	remote chan struct{}
 	counts counts
-
-	stop context.CancelFunc
-	done chan struct{} // closed when run has returned
-
-	// mu guards the fields below.
-	mu sync.Mutex
-	// err is the reason why there is no copy or why it is not being updated.
-	err error
-	// isFinal is true if further attempts will probably fail with err, too.
-	isFinal bool
-	// changed is closed and replaced on each call of publish.
-	changed chan struct{}
 }
-
-// permission is a permission or relation of a type.
-type permission struct{ typ, name string }
 
 // Open starts copying a tenant in the background and returns at once. Until the copy is complete, the
 // Replica sends all requests to the cluster. Use [Replica.Wait] to wait for the copy.
@@ -126,6 +103,10 @@ type permission struct{ typ, name string }
 // not limit the life of the Replica. The caller must close the Replica before it closes c.
 func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) {
 	config, err := config.withDefaults()
+	if err != nil {
+		return nil, fmt.Errorf("open replica: %w", err)
+	}
+	covered, err := follower.ParsePermissions(config.Permissions)
 	if err != nil {
 		return nil, fmt.Errorf("open replica: %w", err)
 	}
@@ -138,26 +119,18 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 	if err != nil {
 		return nil, fmt.Errorf("open replica: %w", err)
 	}
-	r := &Replica{
-		client: c, config: config, checker: checker, remote: make(chan struct{}, config.MaxRemote),
-		done: make(chan struct{}), changed: make(chan struct{}),
-	}
+	r := &Replica{client: c, config: config, checker: checker, covered: covered, remote: make(chan struct{}, config.MaxRemote)}
 	if config.DecisionLog != nil {
 		r.log = decisionlog.New(config.DecisionLog, decisionlog.Config{Sample: sample, Context: config.DecisionContext})
 	}
-	if len(config.Permissions) > 0 {
-		r.covered = map[permission]bool{}
-		for _, p := range config.Permissions {
-			typ, name, _ := strings.Cut(p, "#")
-			r.covered[permission{typ, name}] = true
-		}
+	var memory *follower.Memory
+	if config.MaxBytes > 0 {
+		memory = &follower.Memory{Limit: config.MaxBytes, Fix: "raise Config.MaxBytes, or copy less with Config.Permissions"}
 	}
-	ctx, stop := context.WithCancel(context.Background())
-	r.stop = stop
-	go func() {
-		defer close(r.done)
-		r.run(ctx)
-	}()
+	r.follower = follower.Start(c, follower.Config{
+		Tenant: config.Tenant, Permissions: covered, Version: version(), MaxStaleness: config.MaxStaleness, Retention: retention,
+		Memory: memory, NewReader: r.newReader,
+	})
 	return r, nil
 }
 
@@ -165,8 +138,7 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 // requests to the cluster. Close waits up to 5 s for the remaining lines of Config.DecisionLog, and
 // returns an error if they could not be written.
 func (r *Replica) Close() error {
-	r.stop()
-	<-r.done
+	r.follower.Close()
 	r.checker.Close()
 	return r.log.Close()
 }
@@ -174,36 +146,7 @@ func (r *Replica) Close() error {
 // Wait blocks until the copy is complete or ctx ends. It returns an error at once if copying cannot
 // succeed without some change, for example because a permission does not exist or the key lacks a
 // scope. The Replica keeps trying in the background even then.
-func (r *Replica) Wait(ctx context.Context) error {
-	for {
-		r.mu.Lock()
-		err, isFinal, changed := r.err, r.isFinal, r.changed
-		r.mu.Unlock()
-		switch {
-		case r.data.Load() != nil:
-			return nil
-		case isFinal:
-			return fmt.Errorf("replicate tenant %s: %w", r.config.Tenant, err)
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return errors.Join(context.Cause(ctx), r.lastError())
-		}
-	}
-}
-
-// publish makes d the copy that answers requests, and wakes the callers of Wait. If d is nil, there is no
-// usable copy, and err and isFinal describe why.
-func (r *Replica) publish(d *dataset, err error, isFinal bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.data.Store(d)
-	r.err = err
-	r.isFinal = isFinal
-	close(r.changed)
-	r.changed = make(chan struct{})
-}
+func (r *Replica) Wait(ctx context.Context) error { return r.follower.Wait(ctx) }
 
 // Status describes a Replica.
 type Status struct {
@@ -233,19 +176,19 @@ type Status struct {
 
 // Status returns the current status, for metrics and logs.
 func (r *Replica) Status() Status {
-	s := Status{Remote: map[Reason]uint64{}, Local: r.counts.local.sum(), Lost: r.counts.lost.Load(), DroppedLines: r.log.Dropped()}
+	s := Status{Remote: map[Reason]uint64{}, Local: r.counts.local.sum(), Lost: r.follower.Lost(), DroppedLines: r.log.Dropped()}
 	for why := range r.counts.remote {
 		if n := r.counts.remote[why].Load(); n > 0 {
 			s.Remote[reasons[why]] = n
 		}
 	}
-	s.Err = r.lastError()
-	if d := r.data.Load(); d != nil {
-		stats := d.store.Stats()
+	s.Err = r.follower.Err()
+	if d := r.follower.Copy(); d != nil {
+		stats := d.Store().Stats()
 		s.Age = d.LastContact()
 		s.Tuples = stats.Tuples
 		s.Bytes = stats.Memory.Total()
-		s.Token = *d.token.Load()
+		s.Token = d.Token()
 		s.Ready = s.Age <= r.config.MaxStaleness
 	}
 	return s

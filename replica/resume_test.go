@@ -20,7 +20,7 @@ func TestReplica_ResumesOnAnotherServer(t *testing.T) {
 	w := &world{t: t}
 	w.Client = w.dial(client.Config{Addrs: []string{servers[0].Addr, servers[1].Addr}})
 	r := w.open(Config{})
-	copied := r.data.Load()
+	copied := r.follower.Copy()
 	for i := range 4 {
 		s := servers[i%2]
 		s.Kill()
@@ -36,7 +36,7 @@ func TestReplica_ResumesOnAnotherServer(t *testing.T) {
 		})
 		servers[i%2] = node.ServeOn(s.Addr, testserver.Config{})
 	}
-	if r.data.Load() != copied {
+	if r.follower.Copy() != copied {
 		t.Errorf("there was a new snapshot: %+v", r.Status())
 	}
 }

@@ -46,7 +46,6 @@ var reasons = [...]Reason{
 type counts struct {
 	local  counter
 	remote [len(reasons)]atomic.Uint64
-	lost   atomic.Uint64
 }
 
 // A counter is spread over several cache lines, so that processors can increment it without contention.
@@ -66,29 +65,29 @@ func (c *counter) sum() (n uint64) {
 
 // route decides whether the local copy can answer a request with the given tenant and consistency. If
 // so, why is local, d is the copy, and consistency is the request's consistency for package authz.
-func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, consistency authz.Consistency, why reason) {
+func (r *Replica) route(tenant string, asked client.Consistency) (d dataset, consistency authz.Consistency, why reason) {
 	tenant, effective := r.client.Effective(tenant, asked)
 	if tenant != r.config.Tenant {
-		return nil, consistency, otherTenant
+		return dataset{}, consistency, otherTenant
 	}
 	consistency.Token = effective.Token()
 	switch {
 	case effective == client.Latest():
-		return nil, consistency, latest
+		return dataset{}, consistency, latest
 	case isExact(effective):
 		consistency.Mode = authz.Exactly
 	case consistency.Token != "", effective == client.AtLeast(""):
 		// AtLeast without a token keeps its mode, so that it fails instead of reading any revision.
 		consistency.Mode = authz.AtLeast
 	}
-	d = r.data.Load()
+	d = dataset{r.follower.Copy()}
 	switch {
-	case d == nil:
-		return nil, consistency, notReady
+	case d.Copy == nil:
+		return dataset{}, consistency, notReady
 	case consistency.Mode != authz.Any && d.LastContact() > r.config.MaxStaleness:
 		// A server would still answer a request for an exact revision. A disconnected copy must not,
 		// because it would not learn that its tenant was deleted or its key revoked.
-		return nil, consistency, isStale
+		return dataset{}, consistency, isStale
 	}
 	return d, consistency, local
 }
@@ -106,7 +105,7 @@ func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked cl
 	}
 	if d, consistency, why := r.route(tenant, asked); why == local {
 		// If the copy is recent and has the requested revision, the copy's own revision is new enough.
-		if token, err := d.reader.Token(ctx, consistency); err == nil {
+		if token, err := d.Reader.Token(ctx, consistency); err == nil {
 			return client.AtLeast(token), nil
 		}
 	}
@@ -118,15 +117,10 @@ func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked cl
 	return client.Latest(), nil
 }
 
-// covers reports whether the copy has the tuples that a permission depends on.
-func (r *Replica) covers(typ, name string) bool {
-	return r.covered == nil || r.covered[permission{typ, name}]
-}
-
 // acquireRemote counts a request that goes to the cluster and takes a slot in r.remote for it. It fails
 // if all slots are taken. The caller frees the slot by receiving from r.remote.
 func (r *Replica) acquireRemote(why reason) error {
-	if d := r.data.Load(); why == undecided && d != nil && d.LastContact() > r.config.MaxStaleness {
+	if d := r.follower.Copy(); why == undecided && d != nil && d.LastContact() > r.config.MaxStaleness {
 		// The local evaluation failed because the copy is stale.
 		why = isStale
 	}

@@ -34,12 +34,3 @@ func TestReplica_StopsAnsweringForASyncThatIsTooOld(t *testing.T) {
 		t.Error("got a refusal after the release, want an answer")
 	}
 }
-
-func TestDataset_AgesSyncsBetweenPings(t *testing.T) {
-	var d dataset
-	syncs := []client.ReplicatedSync{{Name: "old", Age: time.Minute, MaxAge: time.Hour}, {Name: "young", MaxAge: 2 * time.Hour}}
-	d.fresh.Store(&freshness{pingSentAt: time.Now().Add(-time.Hour + time.Second), syncs: syncs})
-	if got := d.oldSyncs(); len(got) != 1 || got[0].Name != "old" {
-		t.Errorf("got %v, want only the old sync", got)
-	}
-}

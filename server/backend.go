@@ -13,8 +13,8 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A backend orders and stores the changes of the tenants. It is a raftBackend or a databaseBackend. Only
-// this package knows which. The methods without a comment are those of cluster.Node.
+// A backend orders and stores the changes of the tenants. It is a raftBackend or a databaseBackend, or an edgeBackend,
+// which only follows them. Only this package knows which. The methods without a comment are those of cluster.Node.
 type backend interface {
 	authz.Node
 	native.Node
@@ -22,7 +22,7 @@ type backend interface {
 	Failed() <-chan struct{}
 	Err() error
 	Shutdown(deadline time.Time) error
-	// QueueBudget returns the budget of the commands that wait to be proposed.
+	// QueueBudget returns the budget of the commands that wait to be proposed, or nil if the node proposes none.
 	QueueBudget() *work.Budget
 	// PinnedTenants returns the evicted tenants whose slow readers keep the node from loading others.
 	PinnedTenants() []string
@@ -42,9 +42,9 @@ type backend interface {
 	upstream() commitlog.Upstream
 	// Announce is called when the node is ready, and serves clients at addr.
 	Announce(ctx context.Context, addr string)
-	// collect sends the metrics that the other backend does not have.
+	// collect sends the metrics that the other backends do not have.
 	collect(w metricWriter)
-	// problems returns the problems that the other backend does not have, except alarms. It does not wait.
+	// problems returns the problems that the other backends do not have, except alarms. It does not wait.
 	problems() []commitlog.Problem
 	// updateAlarms renews the alarms that the node does not raise by itself.
 	updateAlarms()

@@ -24,6 +24,8 @@ type callers struct {
 	tokens *idTokens // nil if ID tokens are not accepted
 	// iam verifies IAM tokens. It is nil if the node has no IAM.
 	iam *iam.Service
+	// isEdge says that the node is an edge.
+	isEdge bool
 	// now returns the time with which expiries are compared.
 	now func() time.Time
 	// clock is the source of now. It is nil until useClock has been called.
@@ -44,7 +46,7 @@ func openCallers(log *slog.Logger, c *Config) (*callers, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &callers{table: table, tokens: newIDTokens(log, c.OIDC), now: time.Now}, nil
+	return &callers{table: table, tokens: newIDTokens(log, c.OIDC), isEdge: c.Edge.IsEnabled(), now: time.Now}, nil
 }
 
 // useClock makes keys and ID tokens expire by the node's time instead of the wall clock. Call it before the first client
@@ -154,6 +156,9 @@ func (c *callers) find(ctx context.Context, token, certificate string) (authz.Ca
 // token gets the reasons of a refused key. So a service that passes a user's token to Authorize can tell
 // which of the two tokens is at fault.
 func (c *callers) findByIAMToken(token string) (authz.Caller, error) {
+	if c.isEdge {
+		return authz.Caller{}, authz.AskCluster("an edge cannot verify IAM tokens")
+	}
 	if c.iam == nil {
 		return authz.Caller{}, errIAMToken
 	}

@@ -25,11 +25,11 @@ import (
 // Errors name the flags of "pemba serve" that set the fields.
 type Config struct {
 	// DataDir is the directory for the log and snapshots. It is created if it does not exist, and
-	// belongs to one node permanently. It must be empty if Database is set.
+	// belongs to one node permanently. It must be empty if Database or Edge is set.
 	DataDir string
 
 	// NodeID identifies the node within its cluster. It cannot change once the data directory
-	// exists. The default is "n1", or with a database the name of the machine and the port.
+	// exists. The default is "n1", or with a database and on an edge the name of the machine and the port.
 	NodeID string
 
 	// Addr is the HOST:PORT on which the node listens for clients. Port 0 selects a free port. The
@@ -125,12 +125,13 @@ type Config struct {
 	// MaxStaleness is how long after its last contact with a leader the node still answers requests
 	// with the consistency modes "any" and "at least". The value must be between 2 s and 24 h, and
 	// the default is 10 s. A response from data older than 10 s states the data's age. The IAM layer
-	// and watches never use data older than 10 s.
+	// and watches never use data older than 10 s. An edge refuses all modes once its copy is older.
 	MaxStaleness time.Duration
 
-	// FallBackToAny lets requests of OpenFGA's API and AuthZEN that name no consistency be answered from the
-	// node's own data while the node has no leader, within MaxStaleness. Such a response states the data's age.
-	FallBackToAny bool
+	// DefaultConsistency is the mode of the requests of OpenFGA's API and AuthZEN that name none: "latest", which is the
+	// default, "any", or "latest-or-any". The last one answers from the node's own data while the node has no leader, within
+	// MaxStaleness. Such a response states the data's age.
+	DefaultConsistency string
 
 	// ForeignTokens decides how to answer an "at least" request whose consistency token comes from
 	// another cluster or from a write that was lost. With "error", the default, the request fails.
@@ -185,6 +186,7 @@ type Config struct {
 	Restore     RestoreConfig
 	Cluster     ClusterConfig
 	Database    DatabaseConfig
+	Edge        EdgeConfig
 	IAM         IAMConfig
 	Telemetry   TelemetryConfig
 
@@ -212,8 +214,8 @@ func NewPlayground(files ...PlaygroundFile) (*Playground, error) {
 // withDefaults returns c with the defaults of this package in its zero fields.
 func (c Config) withDefaults() Config {
 	c.Addr = cmp.Or(c.Addr, "127.0.0.1:0")
-	if c.NodeID == "" && c.Database.IsEnabled() {
-		c.NodeID = databaseNodeID(c.Addr)
+	if c.NodeID == "" && !c.usesRaft() {
+		c.NodeID = disklessNodeID(c.Addr)
 	}
 	c.NodeID = cmp.Or(c.NodeID, "n1")
 	c.MemoryLimit = cmp.Or(c.MemoryLimit, int64(gc.MemoryLimit()))
@@ -221,6 +223,7 @@ func (c Config) withDefaults() Config {
 	c.SchemaCacheSize = cmp.Or(c.SchemaCacheSize, min(authz.DefaultSchemaCache, c.budgetedMemory()/schemaCacheDivisor))
 	c.MaxDepth = cmp.Or(c.MaxDepth, graph.DefaultDepth)
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, authz.DefaultMaxStaleness)
+	c.DefaultConsistency = cmp.Or(c.DefaultConsistency, "latest")
 	c.ForeignTokens = cmp.Or(c.ForeignTokens, "error")
 	c.ShutdownTimeout = cmp.Or(c.ShutdownTimeout, 10*time.Second)
 	c.Backup.Every = cmp.Or(c.Backup.Every, 24*time.Hour)
@@ -235,6 +238,14 @@ func (c Config) withDefaults() Config {
 		c.Log = slog.Default()
 	}
 	return c
+}
+
+// usesRaft reports whether the node has a data directory, because it has no database and is no edge.
+func (c *Config) usesRaft() bool { return !c.Database.IsEnabled() && !c.Edge.IsEnabled() }
+
+// defaultConsistencies has the valid values of Config.DefaultConsistency.
+var defaultConsistencies = map[string]authz.DefaultConsistency{
+	"latest": authz.DefaultLatest, "latest-or-any": authz.DefaultLatestOrAny, "any": authz.DefaultAny,
 }
 
 const nodeIDChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
@@ -275,6 +286,9 @@ func (c *Config) validate() error {
 	}
 	if c.Playground != nil && !system.IsLoopback(host) {
 		return fmt.Errorf("--listen %s: the playground is only for this machine; use a loopback address, for example 127.0.0.1:50051", c.Addr)
+	}
+	if err := c.validateEdge(); err != nil {
+		return err
 	}
 	if err := c.validateAccess(host); err != nil {
 		return err
@@ -336,6 +350,9 @@ func (c *Config) validate() error {
 	}
 	if c.MaxStaleness < 2*time.Second || c.MaxStaleness > 24*time.Hour {
 		return fmt.Errorf("--max-staleness %s: it must be between 2s and 24h", c.MaxStaleness)
+	}
+	if _, ok := defaultConsistencies[c.DefaultConsistency]; !ok {
+		return fmt.Errorf("--default-consistency %q: expected latest, latest-or-any or any", c.DefaultConsistency)
 	}
 	if c.ForeignTokens != "error" && c.ForeignTokens != "latest" {
 		return fmt.Errorf("--foreign-tokens %q: expected error or latest", c.ForeignTokens)

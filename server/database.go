@@ -67,9 +67,9 @@ func (c *Config) validateDatabase() error {
 	return pglog.Location{URL: d.URL, File: d.URLFile, Schema: d.Schema}.Validate()
 }
 
-// databaseNodeID returns the default ID of a node that uses a database and listens on addr. It consists of the
+// disklessNodeID returns the default ID of a node that has no data directory and listens on addr. It consists of the
 // name of the machine and the port, so that nodes with the same flags differ.
-func databaseNodeID(addr string) string {
+func disklessNodeID(addr string) string {
 	host, err := os.Hostname()
 	host, _, _ = strings.Cut(host, ".")
 	if err != nil || CheckNodeID(host) != nil {

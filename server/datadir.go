@@ -19,7 +19,7 @@ var nodeFiles = []string{"LOCK", "node.json.tmp", "raft.db", "snapshots", "resto
 // checkDataDir returns an error if dir holds data of an unsupported format, or holds unrelated files,
 // which suggests that it was named by mistake. A directory that does not exist is fine.
 func (c *Config) checkDataDir() error {
-	if c.Database.IsEnabled() {
+	if !c.usesRaft() {
 		return nil
 	}
 	dir := c.DataDir

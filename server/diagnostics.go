@@ -43,9 +43,9 @@ func (d diagnostics) diagnose(ctx context.Context, kind pembav1.Diagnostic, dura
 // harmlessSettings lists the fields of Config whose texts are shown. URLs are not among them, because they
 // may contain passwords.
 var harmlessSettings = []string{
-	"Addr", "DataDir", "ForeignTokens", "MinReplicaVersion", "NodeID", "TrustedProxies", "Version",
+	"Addr", "DataDir", "DefaultConsistency", "ForeignTokens", "MinReplicaVersion", "NodeID", "TrustedProxies", "Version",
 	"Cluster.AdvertiseAddr", "Cluster.Join", "Cluster.Names", "Cluster.RaftAddr",
-	"DecisionLog.Sample", "Restore.Node", "Telemetry.AdminAddr",
+	"DecisionLog.Sample", "Edge.Follow", "Restore.Node", "Telemetry.AdminAddr",
 }
 
 // appendSettings appends a line for each exported field of the struct config, and of the structs in it.

@@ -20,6 +20,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/pglog"
+	"github.com/pemba-authz/pemba/server/edge"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/store/backup"
 )
@@ -43,7 +44,11 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	if m.guard.Meter != nil {
 		e.requests(m.guard.Meter.Stats())
 	}
-	e.limits(m.guard, append(m.service.Budgets(), m.node.QueueBudget()))
+	budgets := m.service.Budgets()
+	if queue := m.node.QueueBudget(); queue != nil {
+		budgets = append(budgets, queue)
+	}
+	e.limits(m.guard, budgets)
 	e.heap(m.heap)
 	e.counter("pemba_requests_with_ignored_fields_total", "JSON requests to the APIs of SpiceDB and OpenFGA in which unknown fields were ignored.",
 		m.guard.RequestsWithIgnoredFields())
@@ -181,7 +186,7 @@ func (w metricWriter) decisions(checks map[string]uint64, dropped uint64) {
 }
 
 func (w metricWriter) replicas(n int, lag time.Duration) {
-	w.gauge("pemba_copies", "Connected replicas: programs that answer checks themselves.", float64(n))
+	w.gauge("pemba_copies", "Connected replicas and edges; an edge counts once for each tenant.", float64(n))
 	w.gauge("pemba_copies_lag_seconds", "How long ago the slowest replica had received everything; about a second without load.", lag.Seconds())
 }
 
@@ -241,6 +246,19 @@ func (w metricWriter) database(a pglog.Activity) {
 	w.counter("pemba_database_rounds_total", "Commits that have confirmed the newest revisions of tenants.", a.Rounds)
 	w.counter("pemba_database_appends_total", "Entries with writes that the node has appended; several writes can share one.", a.Appends)
 	w.counter("pemba_database_failures_total", "Statements that have failed, or whose outcome is unknown.", a.Failures)
+}
+
+// edge sends the metrics that only an edge has.
+func (w metricWriter) edge(tenants []edge.TenantStatus, maxStaleness time.Duration) {
+	for _, t := range tenants {
+		w.gauge("pemba_edge_tenant_ready", "1 if the edge has a copy of the tenant that is recent enough to answer.",
+			boolValue(t.HasCopy && t.Age <= maxStaleness), "tenant", t.Name)
+		w.counter("pemba_edge_loads_total", "Snapshots of the tenant that the edge has loaded.", t.Loads, "tenant", t.Name)
+		if t.HasCopy {
+			w.gauge("pemba_edge_copy_age_seconds", "Upper bound for the age of the edge's copy; about a second while the cluster answers.",
+				t.Age.Seconds(), "tenant", t.Name)
+		}
+	}
 }
 
 // problems sends a sample for each problem, and one of 0 for each cause without any. Thus an alert can tell a healthy

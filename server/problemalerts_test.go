@@ -423,6 +423,13 @@ var problemCases = map[commitlog.Cause]func(*testing.T) *patient{
 		server.Kill(t)
 		return p
 	},
+	commitlog.ProblemNoCopy: func(t *testing.T) *patient {
+		node := startSingle(t, nil)
+		return startSingle(t, func(p *patient) {
+			p.config.DataDir, p.config.Cluster = "", ClusterConfig{}
+			p.config.Edge = EdgeConfig{Follow: []string{node.config.Addr}, Tenants: []string{"default", "missing"}}
+		})
+	},
 	commitlog.AlarmNoStandby: func(t *testing.T) *patient {
 		g := pgtest.StartGroup(t, pgtest.GroupConfig{Standbys: 1})
 		p := startOnDatabase(t, g.Primary.NewDatabase(t))

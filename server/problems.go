@@ -48,6 +48,7 @@ func (j *judge) problems(ctx context.Context, nodes []commitlog.NodeStatus) []co
 		}
 	}
 	list := slices.Concat(j.ownProblems(own, isServing), others, keyProblems(nodes))
+	list = slices.DeleteFunc(list, func(p commitlog.Problem) bool { return p.Tenant != "" && !authz.RightsOf(ctx).Reaches(p.Tenant) })
 	escalateSlowDisks(list, nodes)
 	// Old data would make every backup and every sync look late.
 	if isServing {
@@ -132,7 +133,7 @@ func escalateSlowDisks(list []commitlog.Problem, nodes []commitlog.NodeStatus) {
 // stoppingCauses lists the causes that can keep a node from answering.
 var stoppingCauses = []commitlog.Cause{
 	commitlog.AlarmClockWrong, commitlog.AlarmDiskFull, commitlog.AlarmSlowDisk,
-	commitlog.ProblemCatchingUp, commitlog.ProblemStale, commitlog.ProblemNoLeader, commitlog.ProblemNoDatabase,
+	commitlog.ProblemCatchingUp, commitlog.ProblemStale, commitlog.ProblemNoLeader, commitlog.ProblemNoDatabase, commitlog.ProblemNoCopy,
 }
 
 // whyNotReady returns a line for each problem that keeps this node from answering, or "" if it answers.

@@ -28,6 +28,7 @@ import (
 	"github.com/pemba-authz/pemba/iam/credential"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/descriptors"
+	"github.com/pemba-authz/pemba/server/edge"
 )
 
 // ErrFailed is wrapped by the error of Open or Close if the node cannot continue, for example because
@@ -54,6 +55,8 @@ type Server struct {
 	oldMaster *credential.MasterKey
 	policy    *policy
 	decisions *decisionlog.Log
+	// edge is the zero value unless the node is an edge.
+	edge edge.Config
 
 	// jobs are the background goroutines that are stopped after the node has closed.
 	jobs *jobs
@@ -74,7 +77,8 @@ type Server struct {
 }
 
 // Open starts a node and waits until it is ready. A member of a cluster is ready when it has found
-// the other nodes and caught up with them, so open the nodes of one cluster concurrently.
+// the other nodes and caught up with them, so open the nodes of one cluster concurrently. An edge is
+// ready when it has a copy, and has tried to load each of its other tenants.
 //
 // ctx limits only the start. If it ends first, Open returns an error, which wraps [ErrNotReady] if the
 // node was waiting for other nodes. The caller must close the returned server.
@@ -197,7 +201,7 @@ func (s *Server) run(ctx context.Context, restore bool) (err error) {
 		listener.Close()
 		return err
 	}
-	if s.config.Cluster.RaftAddr == "" {
+	if s.config.Cluster.RaftAddr == "" && !s.config.Edge.IsEnabled() {
 		// openNode has closed the listener of a single node. serve listens again.
 		listener = nil
 	}
@@ -225,6 +229,10 @@ func (s *Server) load() (err error) {
 	if err != nil {
 		return err
 	}
+	if c.Edge.IsEnabled() {
+		s.edge, err = c.loadEdge()
+		return err
+	}
 	s.policy, err = policyOf(s.log, c)
 	return err
 }
@@ -238,10 +246,14 @@ func (s *Server) listen() (net.Listener, error) {
 }
 
 // openNode opens the data directory or the database, and starts the node. A member of a cluster keeps
-// listener, because other nodes must be able to find it. For any other node, openNode closes listener and waits
-// until the node is ready, so that clients are refused at once instead of hanging in the meantime.
+// listener, because other nodes must be able to find it. So does an edge, which tells its clients why it cannot answer.
+// For any other node, openNode closes listener and waits until the node is ready, so that clients are refused at once
+// instead of hanging in the meantime.
 func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor) (backend, error) {
 	config := &s.config
+	if config.Edge.IsEnabled() {
+		return s.openEdge()
+	}
 	if config.Database.IsEnabled() {
 		listener.Close()
 		return s.openDatabase(ctx)
@@ -356,8 +368,8 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 		Limits:              graph.Limits{Depth: c.MaxDepth},
 		DefaultLimit:        c.DefaultLimit,
 		MaxStaleness:        c.MaxStaleness,
-		FallBackToAny:       c.FallBackToAny,
-		ReportAge:           guard.ReportAge,
+		DefaultConsistency:  defaultConsistencies[c.DefaultConsistency],
+		ReportAge:           c.reportAge,
 		MinReplicaVersion:   c.MinReplicaVersion,
 		ForeignTokensLatest: c.ForeignTokens == "latest",
 		DecisionLog:         s.decisions,
@@ -386,6 +398,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 		TLS:           tlsConfig(s.tls),
 		ClientCAs:     clientCAs(s.tls),
 		Authenticator: s.callers.authenticator(iamLayer.Service),
+		IsEdge:        service.IsEdge(),
 		Scheduler:     service.Scheduler(),
 		HasTenant:     service.IsLoaded,
 		NoteRequest:   node.NoteRequest,
@@ -408,7 +421,7 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	guardConfig.MaxConnections = min(guardConfig.MaxConnections, descriptors.MaxClients())
 	guardServer := c.newGuard(guardConfig)
 	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(guardServer.ServeHealth),
-		Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
+		Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe, OnEdge: true}})
 	verdict := &judge{node: node, service: service, backup: c.Backup}
 	nativeConfig := native.Config{
 		Service: service, Node: node, Version: c.Version, BackupRecord: node.BackupRecord, Diagnose: diagnostics{c, m.metrics}.diagnose,
@@ -463,6 +476,12 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 		scheduled.start(func(ctx context.Context) { node.runBackups(ctx, s, service) })
 		return iamLayer.start(ctx)
 	})
+}
+
+// reportAge implements authz.Options.ReportAge. An edge also answers in streams that can no longer get a header, because
+// its operator has chosen MaxStaleness for all its callers.
+func (c *Config) reportAge(ctx context.Context, age time.Duration) bool {
+	return guard.ReportAge(ctx, age) || c.Edge.IsEnabled()
 }
 
 // acceptRequests serves requests until ctx ends, the node fails or the listener breaks. When the node

@@ -82,7 +82,7 @@ func (s *Server) openMonitor(ctx context.Context) (*monitor, error) {
 	})
 	m.metrics = prometheus.NewRegistry()
 	m.metrics.MustRegister(m, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	if !s.config.Database.IsEnabled() {
+	if s.config.usesRaft() {
 		m.metrics.MustRegister(m.syncs)
 	}
 	if c.OTLPEndpoint != "" {

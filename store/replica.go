@@ -1,10 +1,28 @@
 package store
 
 import (
+	"crypto/hkdf"
+	"crypto/sha256"
+	"fmt"
 	"strings"
 
 	"github.com/pemba-authz/pemba/tuple"
 )
+
+// These are the keys of the records that hold the constraints of a schema, and the models of an OpenFGA store.
+// Package authz defines their values.
+const (
+	ConstraintsRecord  = "constraints"
+	NewestModelRecord  = "openfga/models"
+	ModelRecordPrefix  = "openfga/model/"
+	ModelContentPrefix = "openfga/content/"
+)
+
+// describesSchema reports whether a record says more about a tenant's schema than its text. Replicas get these records.
+func describesSchema(key string) bool {
+	return key == ConstraintsRecord || key == StoreRecord || key == NewestModelRecord ||
+		strings.HasPrefix(key, ModelRecordPrefix) || strings.HasPrefix(key, ModelContentPrefix)
+}
 
 // A selection restricts a Capture to the data that a replica or the backup of a tenant needs. A nil *selection includes everything.
 type selection struct {
@@ -26,16 +44,23 @@ func (s *Store) CaptureTenant(tenant string) (*Capture, error) {
 }
 
 // CaptureReplica captures one tenant at the newest revision for a replica outside the cluster. The
-// capture contains the tenant's schema and single relations, its tuples with the given object types, and the predecessors
+// capture contains the tenant's schema, constraints and models, its tuples with the given object types, and the predecessors
 // of the tenant and of the cluster, with its terms. If types is nil, it contains all tuples. It never contains
-// history, request IDs, other records or the cluster's secret. It has no time either, because a replica
-// must take the time from the server even if that time falls.
+// history, request IDs or other records. It has no time either, because a replica must take the time from the server
+// even if that time falls.
+//
+// In place of the cluster's secret, it has one that is derived for this incarnation of the tenant. So all replicas of the
+// tenant can authenticate what one of them has issued, but none can issue anything that a node or another tenant accepts.
 //
 // The error is a *TenantError or ErrDropped.
 func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string) (*Capture, error) {
 	c, g, err := s.captureReplica(tenant, incarnation)
 	if err != nil {
 		return nil, err
+	}
+	if secret := s.Secret(); secret != nil {
+		purpose := fmt.Sprintf("replica of %s %d", tenant, c.tenants[0].info.Incarnation)
+		c.state.secret, _ = hkdf.Key(sha256.New, secret, nil, purpose, sha256.Size) // fails only for a far longer result
 	}
 	// This visits all shapes of the tenant, so it must not block the writer.
 	if types != nil {
@@ -115,5 +140,6 @@ func (s *selection) hasRecord(tenant, key string) bool {
 	if s == nil || tenant == s.completeTenant {
 		return true
 	}
-	return key == SchemaRecord || key == SingleRecord || key == PredecessorsRecord || tenant == SystemTenant && strings.HasPrefix(key, termPrefix)
+	return key == SchemaRecord || key == SingleRecord || key == PredecessorsRecord || describesSchema(key) ||
+		tenant == SystemTenant && strings.HasPrefix(key, termPrefix)
 }

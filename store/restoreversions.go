@@ -155,7 +155,7 @@ func (l *loader) loadVersions(d *decodedVersions) error {
 	var used Memory
 	used.add(l.cur.g)
 	if used.Total() > l.maxBytes {
-		return ErrTooLarge
+		return &TooLargeError{Bytes: used.Total(), Versions: int64(l.cur.g.versions.len())}
 	}
 	return nil
 }

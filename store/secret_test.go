@@ -58,3 +58,29 @@ func TestVerify_FindsAnInvalidSecret(t *testing.T) {
 		t.Fatal("Verify accepted a secret without a cluster, want an error")
 	}
 }
+
+func TestCaptureReplica_DerivesASecretForEachTenant(t *testing.T) {
+	secret := []byte("0123456789abcdef")
+	s := New(Options{})
+	s.Apply(1, (&Entry{Commands: []Command{
+		{Kind: KindInit, ClusterID: "c", ClusterSecret: secret, Tenant: "a"}, {Kind: KindCreateTenant, Tenant: "b"},
+	}}).Append(nil))
+	secretOf := func(tenant string) string {
+		var snapshot bytes.Buffer
+		capture, err := s.CaptureReplica(tenant, 0, nil)
+		if err == nil {
+			_, err = capture.WriteTo(&snapshot)
+		}
+		if err != nil || bytes.Contains(snapshot.Bytes(), secret) {
+			t.Fatalf("got the error %v, or a snapshot with the cluster's secret", err)
+		}
+		replica := New(Options{})
+		if err := replica.Restore(&snapshot); err != nil {
+			t.Fatal(err)
+		}
+		return string(replica.Secret())
+	}
+	if a, again, b := secretOf("a"), secretOf("a"), secretOf("b"); a != again || a == b || a == string(secret) || a == "" {
+		t.Errorf("got the secrets %x and %x for one tenant and %x for another, want only the first two to be equal", a, again, b)
+	}
+}

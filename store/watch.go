@@ -30,6 +30,8 @@ type Revision struct {
 	// Metadata is the value that the revision wrote to MetadataRecord, or nil if it wrote none. The
 	// slice is shared and must not be changed.
 	Metadata []byte
+	// Records holds the changes of the constraints, and of the records of an OpenFGA store and its models. Only ReplicaChanges sets it.
+	Records []RecordUpdate
 }
 
 // Changes returns the net changes of a tenant at the revisions in (after, until], oldest first. If
@@ -52,6 +54,11 @@ func (s *Store) Changes(tenant string, incarnation uint64, after, until uint64, 
 // for all watches of its tenant. The callers must not change the Tuples of a revision.
 func (s *Store) SharedChanges(tenant string, incarnation uint64, after, until uint64, limit int) (rs []Revision, next uint64, err error) {
 	return s.changes(tenant, incarnation, after, watch{until: until, limit: limit, isShared: true}, (*watch).revision)
+}
+
+// ReplicaChanges works like Changes, but also sets Revision.Records, and includes the revisions that have changed nothing else.
+func (s *Store) ReplicaChanges(tenant string, incarnation uint64, after, until uint64, limit int) (rs []Revision, next uint64, err error) {
+	return s.changes(tenant, incarnation, after, watch{until: until, limit: limit}, (*watch).revisionWithRecords)
 }
 
 // AllChanges returns every creation and deletion of a tuple version in (after, until], even those that
@@ -143,9 +150,28 @@ func (w *watch) revision(rc *revChanges) {
 	default:
 		r = w.netEffect(rc)
 	}
-	if r.Schema || len(r.Tuples) > 0 {
+	w.add(r)
+}
+
+// revisionWithRecords works like revision, for ReplicaChanges.
+func (w *watch) revisionWithRecords(rc *revChanges) {
+	r := w.netEffect(rc)
+	for _, c := range rc.changes {
+		if c.kind != changeRecord {
+			continue
+		}
+		if v := w.g.records.versions.at(c.ref); describesSchema(v.key) {
+			r.Records = append(r.Records, RecordUpdate{Key: v.key, Value: v.value, Delete: v.isDeletion})
+		}
+	}
+	w.add(r)
+}
+
+// add adds r to the result, unless it is empty.
+func (w *watch) add(r Revision) {
+	if r.Schema || len(r.Tuples)+len(r.Records) > 0 {
 		w.out = append(w.out, r)
-		w.limit -= len(r.Tuples)
+		w.limit -= len(r.Tuples) + len(r.Records)
 	}
 }
 

@@ -41,12 +41,12 @@ const (
 )
 
 var rules = guard.Rules{
-	"Evaluation":       {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "store_id"},
-	"Evaluations":      {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "store_id"},
-	"SubjectSearch":    {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "store_id"},
-	"ResourceSearch":   {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "store_id"},
-	"ActionSearch":     {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "store_id"},
-	"GetConfiguration": {Kind: guard.KindCheck, Auth: guard.AuthNone, MaxRequestBytes: 1 << 10},
+	"Evaluation":       {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "store_id", OnEdge: true},
+	"Evaluations":      {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "store_id", OnEdge: true},
+	"SubjectSearch":    {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "store_id", OnEdge: true},
+	"ResourceSearch":   {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "store_id", OnEdge: true},
+	"ActionSearch":     {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "store_id", OnEdge: true},
+	"GetConfiguration": {Kind: guard.KindCheck, Auth: guard.AuthNone, MaxRequestBytes: 1 << 10, OnEdge: true},
 }
 
 type server struct {

@@ -202,6 +202,10 @@ func (c *call) admit() (ctx context.Context, err error) {
 	if err := c.authorize(); err != nil {
 		return c.describeMissingScope(ctx, err), err
 	}
+	// A bridge leaves this to its inner call.
+	if c.server.IsEdge && !c.method.OnEdge && !c.method.isBridge {
+		return ctx, authz.AskCluster("this server is an edge, which answers questions but not " + c.method.Name)
+	}
 	if c.caller.Rights != nil {
 		ctx = authz.WithRights(ctx, c.caller.Rights)
 	}

@@ -36,6 +36,9 @@ type Config struct {
 	// server must then protect itself against web pages by checking the Host header.
 	AcceptsAnyKey bool
 
+	// IsEdge makes the server refuse the methods and routes whose rule lacks OnEdge.
+	IsEdge bool
+
 	// MaxTokenBytes is extra room in the headers for a long bearer token. Without it, the headers of a
 	// request may have 16 KiB.
 	MaxTokenBytes int

@@ -40,7 +40,7 @@ type Handler struct {
 }
 
 // PublicRoute is the rule for pages that everybody may read.
-var PublicRoute = Rule{Kind: KindCheck, Auth: AuthNone}
+var PublicRoute = Rule{Kind: KindCheck, Auth: AuthNone, OnEdge: true}
 
 // httpService is the service name under which HTTP requests appear in metrics and traces.
 const httpService = "http"

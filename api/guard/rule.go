@@ -42,6 +42,10 @@ type Rule struct {
 	// Interruptible makes a stream end when shutdown begins. Streams of KindLongStream always do, and all
 	// other calls are allowed to finish.
 	Interruptible bool
+
+	// OnEdge lets an edge run the handler. Without it, an edge refuses the call with ASK_CLUSTER. Set it only if the answer
+	// needs nothing but the schema, the models and the questions of authz.Evaluator, or describes the server itself.
+	OnEdge bool
 }
 
 // Rules has the rule of each method of a service. The keys are method names without the service.

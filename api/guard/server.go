@@ -145,9 +145,9 @@ func New(c Config) *Server {
 }
 
 var healthRules = Rules{
-	"Check": {Kind: KindCheck, Auth: AuthProbe},
-	"List":  {Kind: KindCheck, Auth: AuthProbe},
-	"Watch": {Kind: KindLongStream, Auth: AuthProbe},
+	"Check": {Kind: KindCheck, Auth: AuthProbe, OnEdge: true},
+	"List":  {Kind: KindCheck, Auth: AuthProbe, OnEdge: true},
+	"Watch": {Kind: KindLongStream, Auth: AuthProbe, OnEdge: true},
 }
 
 func (s *Server) addHealthService(name string) {

@@ -76,6 +76,7 @@ var tenantCalls = map[string]string{
 	"TupleService/Import":          `start { tenant: "TENANT" import_id: "i" }`,
 	"TupleService/Export":          `tenant: "TENANT"`,
 	"TupleService/Watch":           `tenant: "TENANT"`,
+	"TupleService/ReadIndex":       `tenant: "TENANT"`,
 	"TupleService/Replicate":       `start { tenant: "TENANT" }`,
 }
 

@@ -59,6 +59,7 @@ var jsonRequests = map[string]string{
 	"TupleService/CompleteId":      `{"query": "a"}`,
 	"SchemaService/ValidateSchema": `{"schema": "definition a { relation b: c }"}`,
 	"TupleService/ReadChanges":     `{"from": "no token"}`,
+	"TupleService/ReadIndex":       `{}`,
 	"TupleService/Export":          ``,
 	"TupleService/Watch":           `{"from": "no token"}`,
 	"SchemaService/WriteSchema":    `{"schema": "definition a {"}`,

@@ -71,6 +71,19 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 	}
 }
 
+// ReadIndex returns the token of the tenant's latest revision.
+func (s *tupleServer) ReadIndex(ctx context.Context, r *pembav1.ReadIndexRequest) (*pembav1.ReadIndexResponse, error) {
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	token, now, err := tenant.ReadIndex(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &pembav1.ReadIndexResponse{Token: token, Time: timestamppb.New(now)}, nil
+}
+
 func replicaRequestOf(r *pembav1.ReplicateStart) (authz.ReplicaRequest, error) {
 	request := authz.ReplicaRequest{
 		Permissions: r.GetPermissions(), From: r.GetFrom(), Types: r.GetObjectTypes(), Version: r.GetVersion(),

@@ -7,17 +7,17 @@ import (
 
 // These tables have one rule for each method of a service. Package guard enforces the rule before
 // the method runs. Kind selects the limits and the deadline, Scopes lists the rights that the caller
-// needs, and Tenant is the path of the request field that names the tenant.
+// needs, and Tenant is the path of the request field that names the tenant. An edge serves only the methods with OnEdge.
 var (
 	permissionRules = guard.Rules{
-		"Check":           {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant"},
-		"BatchCheck":      {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant"},
-		"StreamCheck":     {Kind: guard.KindLongStream, Scopes: authz.ScopeCheck, Tenant: "check.tenant"},
-		"ListPermissions": {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant"},
-		"ListObjects":     {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "tenant"},
-		"ListSubjects":    {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "tenant"},
-		"Expand":          {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
-		"Explain":         {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "check.tenant"},
+		"Check":           {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant", OnEdge: true},
+		"BatchCheck":      {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant", OnEdge: true},
+		"StreamCheck":     {Kind: guard.KindLongStream, Scopes: authz.ScopeCheck, Tenant: "check.tenant", OnEdge: true},
+		"ListPermissions": {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant", OnEdge: true},
+		"ListObjects":     {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "tenant", OnEdge: true},
+		"ListSubjects":    {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "tenant", OnEdge: true},
+		"Expand":          {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", OnEdge: true},
+		"Explain":         {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "check.tenant", OnEdge: true},
 	}
 
 	tupleRules = guard.Rules{
@@ -28,6 +28,7 @@ var (
 		"ReadChanges":  {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", Interruptible: true},
 		"Watch":        {Kind: guard.KindLongStream, Scopes: authz.ScopeWatch, Tenant: "tenant"},
 		"Replicate":    {Kind: guard.KindLongStream, Scopes: authz.ScopeRead | authz.ScopeWatch, Tenant: "start.tenant"},
+		"ReadIndex":    {Kind: guard.KindCheck, Scopes: authz.ScopeRead | authz.ScopeWatch, Tenant: "tenant"},
 		"Write":        {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"},
 		"Import":       {Kind: guard.KindLongStream, Scopes: authz.ScopeWrite, Tenant: "start.tenant"},
 		// OrderUpdates writes nothing, but its requests are as large as those of Write.
@@ -37,8 +38,8 @@ var (
 	}
 
 	schemaRules = guard.Rules{
-		"ReadSchema":     {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
-		"DescribeSchema": {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"ReadSchema":     {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant", OnEdge: true},
+		"DescribeSchema": {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant", OnEdge: true},
 		"SchemaHistory":  {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"ValidateSchema": {Kind: guard.KindRead, Scopes: authz.ScopeRead},
 		"DiffChecks":     {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
@@ -78,7 +79,7 @@ var (
 	clusterRules = guard.Rules{
 		// Discover needs no API key, because a node that is looking for its cluster has none.
 		"Discover":           {Kind: guard.KindCheck, Auth: guard.AuthProbe, MaxRequestBytes: 1 << 10},
-		"Status":             {Kind: guard.KindCheck, Scopes: authz.ScopeCluster},
+		"Status":             {Kind: guard.KindCheck, Scopes: authz.ScopeCluster, OnEdge: true},
 		"RemoveNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"PromoteNode":        {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"DemoteNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
@@ -86,17 +87,21 @@ var (
 		"ResetTime":          {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		"HoldLevel":          {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
 		// Diagnose has a longer deadline, because a CPU profile takes time.
-		"Diagnose": {Kind: guard.KindRead, Scopes: authz.ScopeCluster, TimeoutFactor: 2},
+		"Diagnose": {Kind: guard.KindRead, Scopes: authz.ScopeCluster, TimeoutFactor: 2, OnEdge: true},
 		// Backup has a longer deadline, because its client may be uploading to slow remote storage.
 		"Backup": {Kind: guard.KindRead, Scopes: authz.ScopeBackup, Interruptible: true, TimeoutFactor: 4},
 	}
 
 	auditRules  = guard.Rules{"ReadAuditTrail": {Kind: guard.KindLongStream, Scopes: authz.ScopeAudit, Tenant: "tenant"}}
-	callerRules = guard.Rules{"WhoAmI": {Kind: guard.KindCheck}}
+	callerRules = guard.Rules{"WhoAmI": {Kind: guard.KindCheck, OnEdge: true}}
 
 	// The benchmark and reflection services return no tenant data, so they need no scope.
-	benchRules      = guard.Rules{"Echo": {Kind: guard.KindCheck}, "BatchEcho": {Kind: guard.KindCheck}, "StreamEcho": {Kind: guard.KindLongStream}}
-	reflectionRules = guard.Rules{"ServerReflectionInfo": {Kind: guard.KindLongStream}}
+	benchRules = guard.Rules{
+		"Echo":       {Kind: guard.KindCheck, OnEdge: true},
+		"BatchEcho":  {Kind: guard.KindCheck, OnEdge: true},
+		"StreamEcho": {Kind: guard.KindLongStream, OnEdge: true},
+	}
+	reflectionRules = guard.Rules{"ServerReflectionInfo": {Kind: guard.KindLongStream, OnEdge: true}}
 )
 
 const restoreScopes = authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite

@@ -103,6 +103,9 @@ func (s *clusterServer) nodes(ctx context.Context, hash bool) ([]commitlog.NodeS
 	if !hash {
 		return s.node.Nodes(ctx), nil
 	}
+	if s.service.IsEdge() {
+		return nil, authz.AskCluster("an edge holds only some tenants, so it has no hash")
+	}
 	if s.raft == nil {
 		return nil, errNoHashes
 	}

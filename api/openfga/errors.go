@@ -75,6 +75,7 @@ var (
 		apierr.ConstraintBroken: invalidModel,
 		apierr.SchemaBreaksSync: invalidModel,
 		apierr.SyncTooOld:       malformed,
+		apierr.AskCluster:       malformed,
 		apierr.TupleDiffers:     conflict,
 		apierr.OtherType:        tokenOfOtherType,
 		apierr.StartTooOld:      invalidStartTime,

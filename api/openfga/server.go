@@ -62,18 +62,23 @@ func storeRule(kind guard.Kind, scope authz.Scopes) guard.Rule {
 	return guard.Rule{Kind: kind, Scopes: scope, Tenant: "store_id"}
 }
 
+// edgeRule returns the rule of a method that an edge serves too.
+func edgeRule(kind guard.Kind, scope authz.Scopes) guard.Rule {
+	return guard.Rule{Kind: kind, Scopes: scope, Tenant: "store_id", OnEdge: true}
+}
+
 var rules = guard.Rules{
-	"Check":                   storeRule(guard.KindCheck, authz.ScopeCheck),
-	"BatchCheck":              storeRule(guard.KindCheck, authz.ScopeCheck),
-	"ListObjects":             storeRule(guard.KindRead, authz.ScopeCheck),
-	"StreamedListObjects":     storeRule(guard.KindRead, authz.ScopeCheck),
-	"ListUsers":               storeRule(guard.KindRead, authz.ScopeCheck),
+	"Check":                   edgeRule(guard.KindCheck, authz.ScopeCheck),
+	"BatchCheck":              edgeRule(guard.KindCheck, authz.ScopeCheck),
+	"ListObjects":             edgeRule(guard.KindRead, authz.ScopeCheck),
+	"StreamedListObjects":     edgeRule(guard.KindRead, authz.ScopeCheck),
+	"ListUsers":               edgeRule(guard.KindRead, authz.ScopeCheck),
 	"Read":                    storeRule(guard.KindRead, authz.ScopeRead),
-	"Expand":                  storeRule(guard.KindRead, authz.ScopeRead),
-	"GetStore":                storeRule(guard.KindCheck, authz.ScopeRead),
+	"Expand":                  edgeRule(guard.KindRead, authz.ScopeRead),
+	"GetStore":                edgeRule(guard.KindCheck, authz.ScopeRead),
 	"ListStores":              {Kind: guard.KindRead, Scopes: authz.ScopeRead},
-	"ReadAuthorizationModel":  storeRule(guard.KindRead, authz.ScopeRead),
-	"ReadAuthorizationModels": storeRule(guard.KindRead, authz.ScopeRead),
+	"ReadAuthorizationModel":  edgeRule(guard.KindRead, authz.ScopeRead),
+	"ReadAuthorizationModels": edgeRule(guard.KindRead, authz.ScopeRead),
 	"ReadAssertions":          storeRule(guard.KindRead, authz.ScopeRead),
 	"Write":                   storeRule(guard.KindWrite, authz.ScopeWrite),
 	"ReadChanges":             storeRule(guard.KindRead, authz.ScopeWatch),

@@ -49,7 +49,7 @@ var errorTable = tableOf(map[errorRow][]apierr.Reason{
 		apierr.UnknownTenant, apierr.TenantRestoring, apierr.Level, apierr.Expensive, apierr.NegativeCycle,
 		apierr.ReadsLimit, apierr.NodesLimit, apierr.TimeLimit, apierr.ResponseTooLarge, apierr.TenantHasModels,
 		apierr.SchemaChanged, apierr.RequestIDReused, apierr.TooManyReplaced, apierr.ManagedRelation, apierr.PartlyDeleted, apierr.SingleRelation,
-		apierr.AcyclicRelation, apierr.SyncTooOld, apierr.SchemaBreaksSync, apierr.ExpiresBeforeWatermark,
+		apierr.AcyclicRelation, apierr.SyncTooOld, apierr.SchemaBreaksSync, apierr.ExpiresBeforeWatermark, apierr.AskCluster,
 	},
 	{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_UNKNOWN_DEFINITION}:                   {apierr.UnknownType, apierr.NoSchema},
 	{codes.FailedPrecondition, v1.ErrorReason_ERROR_REASON_UNKNOWN_RELATION_OR_PERMISSION}:       {apierr.UnknownRelation},

@@ -57,15 +57,20 @@ func rule(kind guard.Kind, scopes authz.Scopes) guard.Rule {
 	return guard.Rule{Kind: kind, Scopes: scopes, Tenant: guard.CallerTenant}
 }
 
+// edgeRule returns the rule of a method that an edge serves too.
+func edgeRule(kind guard.Kind, scopes authz.Scopes) guard.Rule {
+	return guard.Rule{Kind: kind, Scopes: scopes, Tenant: guard.CallerTenant, OnEdge: true}
+}
+
 // These tables have the rule that package guard enforces for each method. A check with a debug trace
 // also needs ScopeRead, which package authz enforces.
 var (
 	permissionRules = guard.Rules{
-		"CheckPermission":         rule(guard.KindCheck, authz.ScopeCheck),
-		"CheckBulkPermissions":    rule(guard.KindCheck, authz.ScopeCheck),
-		"LookupResources":         rule(guard.KindRead, authz.ScopeCheck),
-		"LookupSubjects":          rule(guard.KindRead, authz.ScopeCheck),
-		"ExpandPermissionTree":    rule(guard.KindRead, authz.ScopeRead),
+		"CheckPermission":         edgeRule(guard.KindCheck, authz.ScopeCheck),
+		"CheckBulkPermissions":    edgeRule(guard.KindCheck, authz.ScopeCheck),
+		"LookupResources":         edgeRule(guard.KindRead, authz.ScopeCheck),
+		"LookupSubjects":          edgeRule(guard.KindRead, authz.ScopeCheck),
+		"ExpandPermissionTree":    edgeRule(guard.KindRead, authz.ScopeRead),
 		"ReadRelationships":       rule(guard.KindRead, authz.ScopeRead),
 		"ExportBulkRelationships": rule(guard.KindRead, authz.ScopeRead),
 		"WriteRelationships":      rule(guard.KindWrite, authz.ScopeWrite),
@@ -76,12 +81,12 @@ var (
 	}
 
 	schemaRules = guard.Rules{
-		"ReadSchema":            rule(guard.KindCheck, authz.ScopeRead),
-		"ReflectSchema":         rule(guard.KindRead, authz.ScopeRead),
+		"ReadSchema":            edgeRule(guard.KindCheck, authz.ScopeRead),
+		"ReflectSchema":         edgeRule(guard.KindRead, authz.ScopeRead),
 		"WriteSchema":           rule(guard.KindWrite, authz.ScopeSchema),
 		"DiffSchema":            rule(guard.KindRead, authz.ScopeRead),
-		"ComputablePermissions": rule(guard.KindRead, authz.ScopeRead),
-		"DependentRelations":    rule(guard.KindRead, authz.ScopeRead),
+		"ComputablePermissions": edgeRule(guard.KindRead, authz.ScopeRead),
+		"DependentRelations":    edgeRule(guard.KindRead, authz.ScopeRead),
 	}
 
 	watchRules = guard.Rules{"Watch": rule(guard.KindLongStream, authz.ScopeWatch)}

@@ -57,6 +57,10 @@ func TestFlags_TakeTheSameInEveryCommand(t *testing.T) {
 			if f.Name == "filter" && cmd.Name() == "review" {
 				this.value = "FILTER"
 			}
+			// A command follows the server that it already knows. A node must be told which cluster to follow.
+			if f.Name == "follow" && cmd.Flags().Lookup("listen") != nil {
+				return
+			}
 			if other, isKnown := first[f.Name]; !isKnown {
 				first[f.Name] = this
 			} else if this.value != other.value {

@@ -335,6 +335,9 @@ const (
 	// RaftOnly has the code FAILED_PRECONDITION. The node uses a database, so it has no members, no
 	// leader, no files and no backup of all tenants. Do what the message says.
 	RaftOnly Reason = "RAFT_ONLY"
+	// AskCluster has the code FAILED_PRECONDITION. This server is an edge, which answers only
+	// questions about what it has copied. Send the request to the cluster.
+	AskCluster Reason = "ASK_CLUSTER"
 	// OperationRefused has the code FAILED_PRECONDITION. The leader has refused the operation for a
 	// reason that this node's version does not know. Do what the message says.
 	OperationRefused Reason = "OPERATION_REFUSED"
@@ -345,8 +348,8 @@ const (
 	// NotReady has the code UNAVAILABLE. The node is still catching up, or its clock is wrong. Try
 	// another node, or try again later.
 	NotReady Reason = "NOT_READY"
-	// Stale has the code UNAVAILABLE. The node has had no contact with a leader, or with its
-	// database, for too long. Try another node.
+	// Stale has the code UNAVAILABLE. The node has had no contact with a leader, with its database
+	// or, as an edge, with its cluster, for too long. Try another node.
 	Stale Reason = "STALE"
 	// NoLeader has the code UNAVAILABLE. The cluster has no leader at the moment. Try again later.
 	NoLeader Reason = "NO_LEADER"

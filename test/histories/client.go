@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -99,6 +100,9 @@ func (h *history) violation(format string, args ...any) {
 
 // expect records a violation if err is an error that no injected fault can explain.
 func (c *client) expect(action string, n *node, err error) {
+	if n.isEdge && reasonOf(err) == apierr.AskCluster {
+		return
+	}
 	if why := unexpectedError(err); why != "" {
 		c.history.violation("client %d: %s on %s: %s", c.number, action, n.name(), why)
 	}

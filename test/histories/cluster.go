@@ -54,7 +54,9 @@ type cluster struct {
 	dir   string
 	net   *network
 	nodes []*node
+	edges []*edge
 
+	// conns has a connection to each node, and then one to each edge.
 	conns []*grpc.ClientConn
 	// flips counts the beginnings and the ends of faults in memory, so it is odd during one.
 	flips atomic.Int64
@@ -133,11 +135,14 @@ func (c *cluster) address(ip, port string) string {
 }
 
 // dial returns a client connection to a node. It reconnects quickly, because nodes restart often.
-func (c *cluster) dial(addr string) (*grpc.ClientConn, error) {
+func (c *cluster) dial(addr string) (*grpc.ClientConn, error) { return c.dialWith(addr, c.reach) }
+
+// dialWith works like dial, but opens its connections with reach.
+func (c *cluster) dialWith(addr string, reach func(context.Context, string) (net.Conn, error)) (*grpc.ClientConn, error) {
 	quick := backoff.Config{BaseDelay: 20 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 200 * time.Millisecond}
 	return grpc.NewClient("passthrough:///"+addr,
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(c.reach),
+		grpc.WithContextDialer(reach),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: quick, MinConnectTimeout: dialTimeout}))
 }
 
@@ -305,6 +310,10 @@ func (c *cluster) leader(ctx context.Context) *node {
 
 // close ends all processes. It is safe to call twice.
 func (c *cluster) close() {
+	for _, e := range c.edges {
+		e.close()
+	}
+	c.edges = nil
 	for _, n := range c.nodes {
 		if n.current() != nil {
 			_ = n.kill()

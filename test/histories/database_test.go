@@ -19,7 +19,7 @@ func TestDatabaseHistory(t *testing.T) {
 	seed, length := simulation(t)
 	if length == 0 {
 		t.Parallel()
-		p := plan{setup: setup{program: buildProgram(t, false)}, seed: seed, rapid: true}
+		p := plan{setup: setup{program: buildProgram(t, false)}, seed: seed, rapid: true, edges: 1}
 		runPlan(t, withDatabase(t, p, 0))
 		return
 	}
@@ -28,7 +28,7 @@ func TestDatabaseHistory(t *testing.T) {
 	end := time.Now().Add(length)
 	for s := seed; s == seed || time.Now().Before(end); s++ {
 		t.Run(fmt.Sprint("seed ", s), func(t *testing.T) {
-			p := plan{setup: setup{program: buildProgram(t, s%3 == 2)}, seed: s, rapid: s%4 >= 2}
+			p := plan{setup: setup{program: buildProgram(t, s%3 == 2)}, seed: s, rapid: s%4 >= 2, edges: 2}
 			if s%3 == 2 {
 				p.env = []string{"PEMBA_FAULT_EVICT_AT_ONCE=true"}
 			}

@@ -60,6 +60,18 @@ func TestHistory_OneNode(t *testing.T) {
 	})
 }
 
+// TestHistory_Edges kills, freezes and cuts off a complete and a partial edge, while their nodes have faults too.
+func TestHistory_Edges(t *testing.T) {
+	seed, length := simulation(t)
+	if length == 0 {
+		t.Parallel()
+	}
+	runPlan(t, plan{
+		setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed, length: max(11*time.Second, length/8), edges: 2,
+		faults: []string{"kill", "transfer", "cut off the leader"},
+	})
+}
+
 // roundTime is the length of one round in a long run.
 const roundTime = 30 * time.Second
 
@@ -85,7 +97,7 @@ func TestHistory_Cluster(t *testing.T) {
 // so that the seed of a failed round repeats it.
 func roundPlan(t *testing.T, seed uint64, length time.Duration) plan {
 	t.Helper()
-	p := plan{setup: setup{nodes: 3 + 2*int(seed%2), cut: true}, seed: seed, length: length, rapid: seed%4 >= 2}
+	p := plan{setup: setup{nodes: 3 + 2*int(seed%2), cut: true}, seed: seed, length: length, rapid: seed%4 >= 2, edges: int(seed % 3)}
 	// One round in five runs the program that users get, which has no hooks.
 	p.program = buildProgram(t, seed%5 != 0)
 	if p.program.faulty {

@@ -113,7 +113,7 @@ type checkResult struct {
 	// question is what was checked. Its Now field holds the decision time that the answer reported.
 	question graph.Question
 	decision pb.Decision
-	// stale is the staleness limit of the replica that answered from its local copy. It is zero if a
+	// stale is the staleness limit of the replica or edge that answered from its copy. It is zero if a
 	// node answered.
 	stale time.Duration
 }

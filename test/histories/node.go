@@ -39,6 +39,9 @@ type node struct {
 	moves  atomic.Int64 // the number of address changes
 	starts atomic.Int64 // the number of calls of start
 
+	// isEdge says that the process belongs to an edge. Its index is then valid only in cluster.conns.
+	isEdge bool
+
 	// wasDamaged is set once a fault may have damaged a file of the node.
 	wasDamaged atomic.Bool
 

@@ -30,6 +30,8 @@ type plan struct {
 	length time.Duration
 	// faults names the faults to inject. If it is empty, all faults that the cluster supports are used.
 	faults []string
+	// edges is the number of edges that follow the cluster, and have faults of their own.
+	edges int
 	// askConstantly adds clients that send checks at consistency "any" to every node all the time.
 	askConstantly bool
 	// checkWatchDelay requires that subscribers receive each change within maxWatchDelay.
@@ -69,6 +71,9 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 	}
 	defer r.cluster.close()
 	if err := r.writeSchema(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.cluster.startEdges(p.edges); err != nil {
 		return nil, err
 	}
 	if err := r.work(ctx); err != nil {
@@ -196,6 +201,11 @@ func (r *run) work(ctx context.Context) error {
 			start(4, func(c *client, ctx context.Context) { c.askConstantly(ctx, n) })
 		}
 	}
+	for _, e := range r.cluster.edges {
+		start(2, func(c *client, ctx context.Context) { c.askEdge(ctx, e) })
+		start(1, func(c *client, ctx context.Context) { c.askConstantly(ctx, e.node) })
+	}
+	wg.Go(func() { r.harmEdges(ctx) })
 	wg.Go(func() { r.watchExits(ctx, cancel) })
 	err := r.injectFaults(ctx)
 	if r.steps != nil {
@@ -253,6 +263,9 @@ func (r *run) converge(ctx context.Context) (*verifier, error) {
 	}
 	c := r.newClient()
 	if err := r.resolve(ctx, c); err != nil {
+		return nil, err
+	}
+	if err := r.awaitEdges(ctx, c); err != nil {
 		return nil, err
 	}
 	// Make one more write, so that a known revision follows all others.
@@ -436,7 +449,7 @@ func (r *run) summary(v *verifier) string {
 	for _, s := range h.statuses {
 		terms[s.term] = true
 	}
-	fmt.Fprintf(&b, "%d revisions, %d terms; writes: %v; reads %d, checks %d (%d by replicas), by level: %v; "+
+	fmt.Fprintf(&b, "%d revisions, %d terms; writes: %v; reads %d, checks %d (%d by replicas and edges), by level: %v; "+
 		"watchers moved %d times; %d tenants; %d backups; %d statuses; order: %s",
 		len(v.log), len(terms), outcomes, len(h.reads), len(h.checks), replicas, levels, reconnections, len(h.tenants), len(h.backups), len(h.statuses), v.order)
 	return b.String()

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -128,6 +129,9 @@ func (c *client) ask(ctx context.Context, n *node, q graph.Question, l level, t 
 		c.expect("check at "+l.String(), n, err)
 		return pb.Decision_DECISION_UNSPECIFIED, err
 	}
+	if n.isEdge {
+		a.stale = edgeStaleness
+	}
 	a.decision = reply.GetDecision()
 	a.question.Now = reply.GetDecisionTime().AsTime().UnixNano()
 	if rev, ok := c.noteToken(reply.GetToken()); ok {
@@ -199,12 +203,16 @@ func (c *client) testNewEnemy(ctx context.Context) {
 	}
 }
 
-// askAll sends the check q to all nodes concurrently, at least as fresh as t. If removed is set,
+// askAll sends the check q to all nodes and edges concurrently, at least as fresh as t. If removed is set,
 // access has been revoked, and a node that still allows it causes a violation.
 func (c *client) askAll(ctx context.Context, q graph.Question, t token, removed bool) {
 	var wg sync.WaitGroup
-	answers := make([]pb.Decision, len(c.cluster.nodes))
-	for i, n := range c.cluster.nodes {
+	all := slices.Clone(c.cluster.nodes)
+	for _, e := range c.cluster.edges {
+		all = append(all, e.node)
+	}
+	answers := make([]pb.Decision, len(all))
+	for i, n := range all {
 		// A client is not safe for concurrent use, so each goroutine gets its own copy.
 		helper := *c
 		helper.tokens = &tokenPool{}
@@ -213,7 +221,7 @@ func (c *client) askAll(ctx context.Context, q graph.Question, t token, removed 
 	wg.Wait()
 	for i, d := range answers {
 		if removed && d == pb.Decision_DECISION_ALLOWED {
-			c.history.violation("new enemy: node %d allows %s after %s lost access at revision %d", i+1, q.Object, q.Subjects[0], t.rev)
+			c.history.violation("new enemy: node %s allows %s after %s lost access at revision %d", all[i].name(), q.Object, q.Subjects[0], t.rev)
 		}
 	}
 }

@@ -12,7 +12,9 @@ var supported = []string{"client", "tuple", "schema", "server", "proto", "replic
 
 // isSupported reports whether other modules can rely on the package in dir. Some packages below supported ones are exceptions.
 func isSupported(dir string) bool {
-	exceptions := []string{"schema/openfga", "server/restore", "client/failover", "proto/apierr", "proto/consistencytoken", "proto/virtualnet"}
+	exceptions := []string{
+		"schema/openfga", "server/restore", "server/edge", "replica/follower", "client/failover", "proto/apierr", "proto/consistencytoken", "proto/virtualnet",
+	}
 	return within(dir, supported) && !isInternal(dir) && !within(dir, exceptions)
 }
 

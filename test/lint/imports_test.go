@@ -82,6 +82,7 @@ var plan = []row{
 	{"pembatest", testFloor, []string{everything}}, // runs a whole server inside an application's tests
 	{"client/bulk", 8, []string{"client", "tuple"}},
 	{"iamclient", 9, []string{"client", "proto", "tuple", "iam/credential", "replica"}},
+	{"replica/follower", 8, []string{"authz", "client", "commitlog", "store", "tuple", "proto/consistencytoken", "internal/work"}},
 	{"replica", 9, []string{"authz", "check", "client", "commitlog", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
 	{"client/failover", 8, []string{"proto"}},
 	{"client/sigv4", 1, []string{"proto"}}, // The tests of api/iam verify uploads with it.

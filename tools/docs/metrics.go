@@ -94,7 +94,7 @@ func metricReference() string {
 		}
 	}
 	text := "A node serves these metrics at `/metrics` of its admin port, with Prometheus's usual `go_*` and `process_*`. Those of TLS, keys, backups\n" +
-		"and the IAM appear only if it uses them, and so do those of Raft and its disk, and of a database.\n" +
+		"and the IAM appear only if it uses them, and so do those of Raft and its disk, of a database, and of an edge.\n" +
 		"[Monitoring](../operate/monitoring.md) says which values are normal.\n" +
 		"The followers of a sync have [metrics of their own](../operate/sync.md#metrics).\n\n" +
 		"| metric | type | labels | meaning |\n|---|---|---|---|\n"

@@ -27,7 +27,7 @@ var reading = map[protoreflect.Name][]protoreflect.Name{
 	"SchemaService":     {"DescribeSchema", "DiffChecks", "DiffSchema", "ReadSchema", "SchemaHistory", "ValidateSchema"},
 	"SyncService":       {"ListSyncs"},
 	"TenantService":     {"GetTenantLimit", "ListTenants"},
-	"TupleService":      {"CompleteId", "Export", "OrderUpdates", "PreviewWrite", "Read", "ReadChanges", "Watch"},
+	"TupleService":      {"CompleteId", "Export", "OrderUpdates", "PreviewWrite", "Read", "ReadChanges", "ReadIndex", "Watch"},
 }
 
 // A method is one row of the table that the general call of the clients uses. The tables in main.go describe the columns.

@@ -490,6 +490,107 @@ func (x *ReplicateRevision) GetIncomplete() bool {
 	return false
 }
 
+// ReadIndexRequest asks for the latest revision of a tenant.
+type ReadIndexRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the tenant. The default is "default".
+	Tenant        string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadIndexRequest) Reset() {
+	*x = ReadIndexRequest{}
+	mi := &file_pemba_v1_replicate_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadIndexRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadIndexRequest) ProtoMessage() {}
+
+func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_replicate_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
+func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *ReadIndexRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+// ReadIndexResponse names the latest revision of a tenant.
+type ReadIndexResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The consistency token of that revision.
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// The server's time, by which tuples expire.
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadIndexResponse) Reset() {
+	*x = ReadIndexResponse{}
+	mi := &file_pemba_v1_replicate_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadIndexResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadIndexResponse) ProtoMessage() {}
+
+func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_replicate_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
+func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ReadIndexResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+func (x *ReadIndexResponse) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
 var File_pemba_v1_replicate_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_replicate_proto_rawDesc = "" +
@@ -529,7 +630,12 @@ const file_pemba_v1_replicate_proto_rawDesc = "" +
 	"\x05entry\x18\x02 \x01(\fR\x05entry\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x03 \x01(\bR\n" +
-	"incompleteB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"incomplete\"*\n" +
+	"\x10ReadIndexRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"Y\n" +
+	"\x11ReadIndexResponse\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04timeB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_replicate_proto_rawDescOnce sync.Once
@@ -543,7 +649,7 @@ func file_pemba_v1_replicate_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_replicate_proto_rawDescData
 }
 
-var file_pemba_v1_replicate_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_pemba_v1_replicate_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_pemba_v1_replicate_proto_goTypes = []any{
 	(*ReplicateRequest)(nil),      // 0: pemba.v1.ReplicateRequest
 	(*ReplicateStart)(nil),        // 1: pemba.v1.ReplicateStart
@@ -551,23 +657,26 @@ var file_pemba_v1_replicate_proto_goTypes = []any{
 	(*ReplicateSync)(nil),         // 3: pemba.v1.ReplicateSync
 	(*ReplicateSnapshot)(nil),     // 4: pemba.v1.ReplicateSnapshot
 	(*ReplicateRevision)(nil),     // 5: pemba.v1.ReplicateRevision
-	(*durationpb.Duration)(nil),   // 6: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
+	(*ReadIndexRequest)(nil),      // 6: pemba.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),     // 7: pemba.v1.ReadIndexResponse
+	(*durationpb.Duration)(nil),   // 8: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
 }
 var file_pemba_v1_replicate_proto_depIdxs = []int32{
 	1, // 0: pemba.v1.ReplicateRequest.start:type_name -> pemba.v1.ReplicateStart
-	6, // 1: pemba.v1.ReplicateResponse.age:type_name -> google.protobuf.Duration
-	7, // 2: pemba.v1.ReplicateResponse.time:type_name -> google.protobuf.Timestamp
+	8, // 1: pemba.v1.ReplicateResponse.age:type_name -> google.protobuf.Duration
+	9, // 2: pemba.v1.ReplicateResponse.time:type_name -> google.protobuf.Timestamp
 	4, // 3: pemba.v1.ReplicateResponse.snapshot:type_name -> pemba.v1.ReplicateSnapshot
 	5, // 4: pemba.v1.ReplicateResponse.revisions:type_name -> pemba.v1.ReplicateRevision
 	3, // 5: pemba.v1.ReplicateResponse.syncs:type_name -> pemba.v1.ReplicateSync
-	6, // 6: pemba.v1.ReplicateSync.age:type_name -> google.protobuf.Duration
-	6, // 7: pemba.v1.ReplicateSync.max_age:type_name -> google.protobuf.Duration
-	8, // [8:8] is the sub-list for method output_type
-	8, // [8:8] is the sub-list for method input_type
-	8, // [8:8] is the sub-list for extension type_name
-	8, // [8:8] is the sub-list for extension extendee
-	0, // [0:8] is the sub-list for field type_name
+	8, // 6: pemba.v1.ReplicateSync.age:type_name -> google.protobuf.Duration
+	8, // 7: pemba.v1.ReplicateSync.max_age:type_name -> google.protobuf.Duration
+	9, // 8: pemba.v1.ReadIndexResponse.time:type_name -> google.protobuf.Timestamp
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_replicate_proto_init() }
@@ -582,7 +691,7 @@ func file_pemba_v1_replicate_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_replicate_proto_rawDesc), len(file_pemba_v1_replicate_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2594,7 +2594,7 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\tOperation\x12\x19\n" +
 	"\x15OPERATION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11OPERATION_TOUCHED\x10\x01\x12\x15\n" +
-	"\x11OPERATION_DELETED\x10\x022\x93\x06\n" +
+	"\x11OPERATION_DELETED\x10\x022\xd9\x06\n" +
 	"\fTupleService\x128\n" +
 	"\x05Write\x12\x16.pemba.v1.WriteRequest\x1a\x17.pemba.v1.WriteResponse\x12M\n" +
 	"\fPreviewWrite\x12\x1d.pemba.v1.PreviewWriteRequest\x1a\x1e.pemba.v1.PreviewWriteResponse\x12G\n" +
@@ -2607,7 +2607,8 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\vReadChanges\x12\x1c.pemba.v1.ReadChangesRequest\x1a\x1d.pemba.v1.ReadChangesResponse0\x01\x12=\n" +
 	"\x06Export\x12\x17.pemba.v1.ExportRequest\x1a\x18.pemba.v1.ExportResponse0\x01\x12:\n" +
 	"\x05Watch\x12\x16.pemba.v1.WatchRequest\x1a\x17.pemba.v1.WatchResponse0\x01\x12H\n" +
-	"\tReplicate\x12\x1a.pemba.v1.ReplicateRequest\x1a\x1b.pemba.v1.ReplicateResponse(\x010\x01B5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"\tReplicate\x12\x1a.pemba.v1.ReplicateRequest\x1a\x1b.pemba.v1.ReplicateResponse(\x010\x01\x12D\n" +
+	"\tReadIndex\x12\x1a.pemba.v1.ReadIndexRequest\x1a\x1b.pemba.v1.ReadIndexResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_tuple_service_proto_rawDescOnce sync.Once
@@ -2666,7 +2667,9 @@ var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(*TupleDifference)(nil),           // 39: pemba.v1.TupleDifference
 	(*Constraints)(nil),               // 40: pemba.v1.Constraints
 	(*ReplicateRequest)(nil),          // 41: pemba.v1.ReplicateRequest
-	(*ReplicateResponse)(nil),         // 42: pemba.v1.ReplicateResponse
+	(*ReadIndexRequest)(nil),          // 42: pemba.v1.ReadIndexRequest
+	(*ReplicateResponse)(nil),         // 43: pemba.v1.ReplicateResponse
+	(*ReadIndexResponse)(nil),         // 44: pemba.v1.ReadIndexResponse
 }
 var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteRequest.updates:type_name -> pemba.v1.Update
@@ -2718,19 +2721,21 @@ var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	25, // 46: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
 	27, // 47: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
 	41, // 48: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
-	5,  // 49: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
-	8,  // 50: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
-	11, // 51: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
-	18, // 52: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
-	20, // 53: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
-	24, // 54: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
-	13, // 55: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
-	16, // 56: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
-	26, // 57: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
-	28, // 58: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
-	42, // 59: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
-	49, // [49:60] is the sub-list for method output_type
-	38, // [38:49] is the sub-list for method input_type
+	42, // 49: pemba.v1.TupleService.ReadIndex:input_type -> pemba.v1.ReadIndexRequest
+	5,  // 50: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
+	8,  // 51: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
+	11, // 52: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
+	18, // 53: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
+	20, // 54: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
+	24, // 55: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
+	13, // 56: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
+	16, // 57: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
+	26, // 58: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
+	28, // 59: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
+	43, // 60: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
+	44, // 61: pemba.v1.TupleService.ReadIndex:output_type -> pemba.v1.ReadIndexResponse
+	50, // [50:62] is the sub-list for method output_type
+	38, // [38:50] is the sub-list for method input_type
 	38, // [38:38] is the sub-list for extension type_name
 	38, // [38:38] is the sub-list for extension extendee
 	0,  // [0:38] is the sub-list for field type_name

@@ -30,6 +30,7 @@ const (
 	TupleService_Export_FullMethodName         = "/pemba.v1.TupleService/Export"
 	TupleService_Watch_FullMethodName          = "/pemba.v1.TupleService/Watch"
 	TupleService_Replicate_FullMethodName      = "/pemba.v1.TupleService/Replicate"
+	TupleService_ReadIndex_FullMethodName      = "/pemba.v1.TupleService/ReadIndex"
 )
 
 // TupleServiceClient is the client API for TupleService service.
@@ -88,6 +89,9 @@ type TupleServiceClient interface {
 	// themselves. The data has the format of pemba's store: use the Go package replica.
 	// Each start is recorded in the audit trail. Errors are those of Watch.
 	Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse], error)
+	// ReadIndex returns a token that includes every write that was acknowledged before the call. An
+	// edge waits until its copy has this token, and can then answer at latest.
+	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
 }
 
 type tupleServiceClient struct {
@@ -259,6 +263,16 @@ func (c *tupleServiceClient) Replicate(ctx context.Context, opts ...grpc.CallOpt
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TupleService_ReplicateClient = grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse]
 
+func (c *tupleServiceClient) ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadIndexResponse)
+	err := c.cc.Invoke(ctx, TupleService_ReadIndex_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // TupleServiceServer is the server API for TupleService service.
 // All implementations must embed UnimplementedTupleServiceServer
 // for forward compatibility.
@@ -315,6 +329,9 @@ type TupleServiceServer interface {
 	// themselves. The data has the format of pemba's store: use the Go package replica.
 	// Each start is recorded in the audit trail. Errors are those of Watch.
 	Replicate(grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]) error
+	// ReadIndex returns a token that includes every write that was acknowledged before the call. An
+	// edge waits until its copy has this token, and can then answer at latest.
+	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
 	mustEmbedUnimplementedTupleServiceServer()
 }
 
@@ -357,6 +374,9 @@ func (UnimplementedTupleServiceServer) Watch(*WatchRequest, grpc.ServerStreaming
 }
 func (UnimplementedTupleServiceServer) Replicate(grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]) error {
 	return status.Error(codes.Unimplemented, "method Replicate not implemented")
+}
+func (UnimplementedTupleServiceServer) ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadIndex not implemented")
 }
 func (UnimplementedTupleServiceServer) mustEmbedUnimplementedTupleServiceServer() {}
 func (UnimplementedTupleServiceServer) testEmbeddedByValue()                      {}
@@ -520,6 +540,24 @@ func _TupleService_Replicate_Handler(srv interface{}, stream grpc.ServerStream) 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TupleService_ReplicateServer = grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]
 
+func _TupleService_ReadIndex_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadIndexRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TupleServiceServer).ReadIndex(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TupleService_ReadIndex_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TupleServiceServer).ReadIndex(ctx, req.(*ReadIndexRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // TupleService_ServiceDesc is the grpc.ServiceDesc for TupleService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -542,6 +580,10 @@ var TupleService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "OrderUpdates",
 			Handler:    _TupleService_OrderUpdates_Handler,
+		},
+		{
+			MethodName: "ReadIndex",
+			Handler:    _TupleService_ReadIndex_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -105,6 +105,7 @@ Reason = Literal[
     "HEIR_FAILED",
     "NODE_UNHEALTHY",
     "RAFT_ONLY",
+    "ASK_CLUSTER",
     "OPERATION_REFUSED",
     "NOT_READY",
     "STALE",

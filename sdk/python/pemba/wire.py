@@ -604,6 +604,11 @@ class ReadChangesResponse(TypedDict):
     token: str
 
 
+class ReadIndexResponse(TypedDict):
+    token: str
+    time: NotRequired[str]
+
+
 class ReadResponse(TypedDict):
     tuples: list[Tuple]
     token: str
@@ -1072,4 +1077,5 @@ METHODS = {
     "TupleService/ReadChanges": Method(True, True, "tenant", "", ""),
     "TupleService/Export": Method(True, True, "tenant", "consistency", ""),
     "TupleService/Watch": Method(True, True, "tenant", "", ""),
+    "TupleService/ReadIndex": Method(True, False, "tenant", "", ""),
 }

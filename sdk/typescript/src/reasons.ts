@@ -103,6 +103,7 @@ export type Reason =
   | "HEIR_FAILED"
   | "NODE_UNHEALTHY"
   | "RAFT_ONLY"
+  | "ASK_CLUSTER"
   | "OPERATION_REFUSED"
   | "NOT_READY"
   | "STALE"

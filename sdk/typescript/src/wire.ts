@@ -581,6 +581,11 @@ export interface ReadChangesResponse {
   token: string;
 }
 
+export interface ReadIndexResponse {
+  token: string;
+  time?: string;
+}
+
 export interface ReadResponse {
   tuples: Tuple[];
   token: string;
@@ -1035,6 +1040,7 @@ export const METHODS = {
   "TupleService/ReadChanges": { onlyReads: true, streams: true, tenant: "tenant", consistency: "", token: "" },
   "TupleService/Export": { onlyReads: true, streams: true, tenant: "tenant", consistency: "consistency", token: "" },
   "TupleService/Watch": { onlyReads: true, streams: true, tenant: "tenant", consistency: "", token: "" },
+  "TupleService/ReadIndex": { onlyReads: true, streams: false, tenant: "tenant", consistency: "", token: "" },
 } as const satisfies Record<string, Method>;
 
 export interface Responses {
@@ -1090,4 +1096,5 @@ export interface Responses {
   "TupleService/ReadChanges": ReadChangesResponse;
   "TupleService/Export": ExportResponse;
   "TupleService/Watch": WatchResponse;
+  "TupleService/ReadIndex": ReadIndexResponse;
 }

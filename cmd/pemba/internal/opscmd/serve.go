@@ -55,6 +55,7 @@ exits or refuses to start, and prints the steps to replace it.`,
   pemba serve --load examples/docs.yaml
   pemba serve --data-dir /var/lib/pemba --listen 127.0.0.1:50051
   pemba serve --testing --load examples/docs.yaml
+  pemba serve --follow 127.0.0.1:50051 --tenant default --listen 127.0.0.1:50052
   pemba serve --config /etc/pemba/pemba.yaml`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -82,6 +83,7 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 	addFlagGroup(cmd, "TLS and authentication flags", addAccessFlags, &o.Config)
 	addFlagGroup(cmd, "Cluster flags", addClusterFlags, &o.Cluster)
 	addFlagGroup(cmd, "Database flags", addDatabaseFlags, &o.Database)
+	addFlagGroup(cmd, "Edge flags", addEdgeFlags, &o.Edge)
 	addFlagGroup(cmd, "Limit flags", addLimitFlags, o)
 	addFlagGroup(cmd, "Consistency flags", addConsistencyFlags, o)
 	addFlagGroup(cmd, "Backup flags", addBackupFlags, &o.Backup)
@@ -116,8 +118,11 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	case o.shutdownTimeout < 0:
 		return fmt.Errorf("--shutdown-timeout %s: it must not be negative; 0 cancels open requests immediately", o.shutdownTimeout)
 	}
-	if o.Database.IsEnabled() {
+	if o.Database.IsEnabled() || o.Edge.IsEnabled() {
 		o.dropRaftDefaults()
+	}
+	if err := o.completeEdge(isGiven); err != nil {
+		return err
 	}
 	// A flag uses 0 for "none". Config uses 0 for the default, and a negative number for "none".
 	orNone := func(n int64) int64 { return cmp.Or(n, -1) }
@@ -147,6 +152,23 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	o.Version = cli.VersionText()
 	if o.IAM.MasterKeyFile == "" {
 		o.IAM.MasterKey, err = cli.LookupEnv(masterKeyVariable)
+	}
+	return err
+}
+
+// completeEdge is the part of complete that concerns the flags of an edge.
+func (o *serveOptions) completeEdge(isGiven func(flag string) bool) (err error) {
+	switch {
+	case !o.Edge.IsEnabled() && o.sources["tenant"] == "$"+cli.EnvName("tenant"):
+		// The variable is meant for the other commands.
+		o.Edge.Tenants = nil
+	case !o.Edge.IsEnabled():
+	case o.Testing:
+		return errors.New("--follow excludes --testing, because an edge writes nothing")
+	case isGiven("audit-keep") || isGiven("audit-size"):
+		return errors.New("--follow excludes --audit-keep and --audit-size, because an edge has no audit trail")
+	case o.Edge.KeyFile == "":
+		o.Edge.Key, err = cli.LookupEnv(followKeyVariable)
 	}
 	return err
 }
@@ -189,7 +211,7 @@ func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 	}
 	node, err := server.Open(ctx, o.Config)
 	if errors.Is(err, server.ErrNotReady) {
-		// A signal has stopped the node while it was waiting for other nodes or for its database.
+		// A signal has stopped the node while it was waiting for other nodes, for its database or for its copies.
 		return nil
 	}
 	if err != nil {
@@ -200,7 +222,11 @@ func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 			return errors.Join(err, node.Close())
 		}
 	}
-	fmt.Fprintf(out, "pemba serves gRPC on %s, data in %s\nconsole: %s\n", node.Addr(), cmp.Or(o.DataDir, "the database"), node.ConsoleURL())
+	if o.Edge.IsEnabled() {
+		fmt.Fprintf(out, "pemba serves gRPC on %s, as an edge of %s\n", node.Addr(), strings.Join(o.Edge.Follow, ","))
+	} else {
+		fmt.Fprintf(out, "pemba serves gRPC on %s, data in %s\nconsole: %s\n", node.Addr(), cmp.Or(o.DataDir, "the database"), node.ConsoleURL())
+	}
 	for {
 		select {
 		case <-hangups:

@@ -1,0 +1,227 @@
+// Package follower keeps a live copy of one tenant in memory, as a client of the cluster. Replicas and edges both
+// answer from such copies. See ../DESIGN.md.
+//
+// This package is not part of the supported API and may change in any version.
+package follower
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Config configures a Follower. Tenant, MaxStaleness and Retention are required.
+type Config struct {
+	Tenant string
+	// Permissions is a result of ParsePermissions. The copy has only the tuples that they depend on. By default it has all.
+	Permissions authz.PermissionSet
+	// Version is the version of pemba that evaluates the copy.
+	Version string
+	// MaxStaleness is the age up to which a copy may answer.
+	MaxStaleness time.Duration
+	// Retention is how long old revisions stay readable. A negative value means forever.
+	Retention time.Duration
+	// Memory limits the size of the copy. By default there is no limit.
+	Memory *Memory
+	// Symbols is the value of store.Options.Symbols for each copy.
+	Symbols *store.Symbols
+	// NewReader, if set, returns the value of Copy.Reader. The Follower refreshes that reader after each change, and
+	// withholds the copy while its schema is unusable.
+	NewReader func(*Copy) *authz.Reader
+	// Log is told when the copy is loaded, falls behind or is discarded. By default nothing is logged.
+	Log *slog.Logger
+}
+
+// ParsePermissions parses texts of the form TYPE#PERMISSION. Without any, it returns the set of all permissions.
+func ParsePermissions(texts []string) (authz.PermissionSet, error) {
+	if len(texts) == 0 {
+		return nil, nil
+	}
+	set := authz.PermissionSet{}
+	for _, text := range texts {
+		typ, name, ok := strings.Cut(text, "#")
+		if !ok || !tuple.ValidType(typ) || !tuple.ValidName(name) {
+			return nil, fmt.Errorf("permission %q: expected TYPE#PERMISSION, for example document#view", text)
+		}
+		set[authz.PermissionName{Type: typ, Name: name}] = true
+	}
+	return set, nil
+}
+
+const (
+	// minBackoff and maxBackoff bound the pause between two attempts to copy the tenant.
+	minBackoff, maxBackoff = 100 * time.Millisecond, time.Minute
+	// maxRefusalBackoff bounds the pause after the cluster has refused the stream, which costs it little.
+	maxRefusalBackoff = 2 * time.Second
+)
+
+var (
+	errClosed      = errors.New("the copy is closed")
+	errLostChanges = errors.New("the copy has a different number of tuples than the server")
+	errStale       = errors.New("the copy is older than its maximum staleness")
+)
+
+// A Follower copies a tenant, and keeps the copy up to date in the background. It is safe for concurrent use.
+type Follower struct {
+	// failFast is client with Config.FailFast.
+	client, failFast *client.Client
+	config           Config
+	// current is the copy that may answer requests, or nil if there is none. It is written only while mu is held.
+	current atomic.Pointer[Copy]
+	// loads counts the snapshots that have become copies, and lost the copies that have missed a change.
+	loads, lost atomic.Uint64
+	readIndexes readIndexes
+
+	stop context.CancelFunc
+	// goroutines are run and the sender of readIndexes.
+	goroutines sync.WaitGroup
+
+	// mu guards the fields below.
+	mu sync.Mutex
+	// err is the reason why there is no copy or why it is not being updated.
+	err error
+	// isFinal is true if further attempts will probably fail with err, too.
+	isFinal bool
+	// changed is closed and replaced on each call of publish.
+	changed chan struct{}
+}
+
+// Start starts to copy a tenant and returns at once. The caller must close the Follower before it closes c.
+func Start(c *client.Client, config Config) *Follower {
+	f := newFollower(c, config)
+	ctx, stop := context.WithCancel(context.Background())
+	f.stop = stop
+	f.goroutines.Go(func() { f.run(ctx) })
+	f.goroutines.Go(func() { f.readIndexes.send(ctx, f.askReadIndex) })
+	return f
+}
+
+func newFollower(c *client.Client, config Config) *Follower {
+	config.Log = cmp.Or(config.Log, slog.New(slog.DiscardHandler)).With("tenant", config.Tenant)
+	return &Follower{
+		client: c, failFast: c.WithFailFast(true), config: config, changed: make(chan struct{}), readIndexes: readIndexes{wanted: make(chan struct{}, 1)},
+	}
+}
+
+// Close stops the Follower and discards the copy.
+func (f *Follower) Close() {
+	f.stop()
+	f.goroutines.Wait()
+}
+
+// Copy returns the copy, or nil if there is none. It may have become too old since it was loaded. A new copy takes its place
+// after each snapshot, so do not keep it beyond one request.
+func (f *Follower) Copy() *Copy { return f.current.Load() }
+
+// Err returns the reason why there is no copy or why it is not being updated, or nil if there is no known problem.
+func (f *Follower) Err() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.err
+}
+
+// Loads counts the snapshots that the Follower has loaded completely.
+func (f *Follower) Loads() uint64 { return f.loads.Load() }
+
+// Lost counts the copies that were discarded because their number of tuples differed from the server's.
+func (f *Follower) Lost() uint64 { return f.lost.Load() }
+
+// Wait blocks until there is a copy or ctx ends. It returns an error at once if copying cannot succeed without some
+// change. The Follower keeps trying even then.
+func (f *Follower) Wait(ctx context.Context) error {
+	for {
+		f.mu.Lock()
+		err, isFinal, changed := f.err, f.isFinal, f.changed
+		f.mu.Unlock()
+		switch {
+		case f.Copy() != nil:
+			return nil
+		case isFinal:
+			return fmt.Errorf("replicate tenant %s: %w", f.config.Tenant, err)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return errors.Join(context.Cause(ctx), f.Err())
+		}
+	}
+}
+
+// run maintains the copy until ctx ends. After a failure, it discards the copy, pauses, and starts again.
+func (f *Follower) run(ctx context.Context) {
+	pause := minBackoff
+	var logged string
+	for {
+		startedAt := time.Now()
+		s := stream{follower: f}
+		err := s.consume(ctx)
+		if ctx.Err() != nil {
+			err = errClosed
+		}
+		if errors.Is(err, errLostChanges) {
+			f.lost.Add(1)
+		}
+		f.publish(nil, err, !s.wasReady || ctx.Err() != nil)
+		s.discard()
+		if ctx.Err() != nil {
+			return
+		}
+		if s.wasReady || err.Error() != logged {
+			f.config.Log.Error("there is no copy of the tenant; trying again", "err", err)
+			logged = err.Error()
+		}
+		switch {
+		case errors.Is(err, ErrTooLarge):
+			pause = maxBackoff
+		case s.wasReady && time.Since(startedAt) > maxBackoff:
+			pause = minBackoff
+		case errors.As(err, new(*client.Error)):
+			pause = min(pause, maxRefusalBackoff)
+		}
+		// The random part keeps followers from reconnecting at the same time.
+		timer := time.NewTimer(pause/2 + rand.N(pause))
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+			timer.Stop()
+		}
+		pause = min(2*pause, maxBackoff)
+	}
+}
+
+// publish makes c the copy that answers requests, and wakes the callers of Wait. If c is nil, there is no
+// usable copy, and err and isFinal describe why.
+func (f *Follower) publish(c *Copy, err error, isFinal bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.current.Store(c)
+	f.err = err
+	f.isFinal = isFinal
+	close(f.changed)
+	f.changed = make(chan struct{})
+}
+
+// interrupted records why the copy is not being updated. The next answer to a ping clears the error.
+func (f *Follower) interrupted(err error) {
+	f.mu.Lock()
+	wasHealthy := f.err == nil
+	if !f.isFinal {
+		f.err = err
+	}
+	f.mu.Unlock()
+	if wasHealthy {
+		f.config.Log.Warn("the changes of the tenant do not arrive; trying again", "err", err)
+	}
+}

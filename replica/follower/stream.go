@@ -1,0 +1,227 @@
+package follower
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/store"
+)
+
+const (
+	// bytesPerTuple estimates the memory of a tuple, to refuse an oversized tenant before loading it.
+	bytesPerTuple = 80
+	// A copy is measured again after measureInterval, or after measureBytes of changes.
+	measureInterval = 5 * time.Second
+	measureBytes    = 256 << 10
+)
+
+// A stream consumes one replication stream, which is a snapshot followed by changes. It is not safe for concurrent use.
+type stream struct {
+	follower *Follower
+	// loader is not nil while a snapshot is being received.
+	loader *snapshotLoader
+	// data is nil until the snapshot is complete.
+	data *Copy
+	// refused is set while Copy.Reader cannot use the schema of data.
+	refused error
+	// wasReady is true once the stream has published a copy.
+	wasReady bool
+
+	// held is what the snapshot or the copy holds of Config.Memory.
+	held int64
+	// measuredAt is when held was last set from the copy. unmeasured counts the bytes of the changes since then.
+	measuredAt time.Time
+	unmeasured int
+}
+
+// consume handles messages until the stream fails or ctx ends. It never returns nil.
+func (s *stream) consume(ctx context.Context) error {
+	f := s.follower
+	request := client.ReplicateRequest{Tenant: f.config.Tenant, Version: f.config.Version, MaxAge: f.config.MaxStaleness, Interrupted: f.interrupted}
+	for p := range f.config.Permissions {
+		request.Permissions = append(request.Permissions, p.Type+"#"+p.Name)
+	}
+	slices.Sort(request.Permissions)
+	for part, err := range f.client.Replicate(ctx, request) {
+		if err != nil {
+			return err
+		}
+		if err := s.handle(&part); err != nil {
+			return err
+		}
+	}
+	return errClosed
+}
+
+// handle processes one message of the stream. It loads snapshot data or applies changes, updates the
+// copy's freshness, and publishes the copy once it is recent enough.
+func (s *stream) handle(part *client.ReplicateMessage) error {
+	if part.First {
+		if err := s.begin(part.Tuples); err != nil {
+			return err
+		}
+	}
+	if s.loader != nil {
+		if err := s.load(part); err != nil || s.loader != nil {
+			return err
+		}
+	}
+	f, c := s.follower, s.data
+	if c == nil {
+		// The server is busy and has not begun to send the snapshot.
+		return nil
+	}
+	if err := s.apply(part); err != nil {
+		return err
+	}
+	if part.Counted {
+		if n, _, err := c.store.CountTuples(f.config.Tenant, 0, nil); err != nil || n != part.Tuples {
+			return errors.Join(errLostChanges, err)
+		}
+	}
+	if part.Token != "" {
+		c.token.Store(&part.Token)
+	}
+	if !part.Asked.IsZero() {
+		c.fresh.Store(&freshness{pingSentAt: part.Asked, age: part.Age, time: serverTime{part.Time.UnixNano(), time.Now()}, syncs: part.Syncs})
+	}
+	if err := s.measure(); err != nil || c.fresh.Load() == nil {
+		return err
+	}
+	switch isUsed := f.Copy() == c; {
+	case s.refused != nil:
+		f.publish(nil, s.refused, true)
+	case !isUsed && c.LastContact() > f.config.MaxStaleness:
+		// The snapshot took so long that its data is stale. The next ping will be answered faster.
+		f.interrupted(errStale)
+	case !isUsed, !part.Asked.IsZero() && f.Err() != nil:
+		// The copy has become usable, or the answer to a ping shows that an interruption is over.
+		s.wasReady = true
+		f.publish(c, nil, false)
+		f.config.Log.Info("the copy of the tenant is up to date", "revision", c.store.Revision())
+	}
+	return nil
+}
+
+// begin discards the old copy and prepares to load a snapshot with the given number of tuples. The old
+// copy must stop answering at once, because a server sends a new snapshot only if the old copy's schema
+// or data is no longer valid.
+func (s *stream) begin(tuples int64) error {
+	f := s.follower
+	f.publish(nil, nil, false)
+	s.discard()
+	room, err := f.config.Memory.resize(&s.held, max(tuples, 1)*bytesPerTuple)
+	if err != nil {
+		return err
+	}
+	f.config.Log.Info("loading the tenant", "tuples", tuples)
+	s.loader = newSnapshotLoader(store.Options{MaxRestored: room, Symbols: f.config.Symbols, IsReplica: true})
+	s.loader.tuples, s.loader.room = tuples, room
+	return nil
+}
+
+// load passes a piece of the snapshot to the loader. After the last piece, which carries a token, it
+// sets s.data.
+func (s *stream) load(part *client.ReplicateMessage) error {
+	l := s.loader
+	if _, err := l.pipe.Write(part.Snapshot); err != nil {
+		return s.loadError(l, err)
+	}
+	if part.Token == "" {
+		return nil
+	}
+	s.loader = nil
+	loaded, err := l.end()
+	if err != nil {
+		return s.loadError(l, err)
+	}
+	s.data = newCopy(s.follower, loaded)
+	s.follower.loads.Add(1)
+	return nil
+}
+
+func (s *stream) loadError(l *snapshotLoader, err error) error {
+	if e, ok := errors.AsType[*store.TooLargeError](err); ok {
+		// The remaining tuples are probably as large as those that were loaded.
+		size := max(e.Bytes, e.Bytes/max(e.Versions, 1)*l.tuples)
+		return s.follower.config.Memory.tooLarge(size, l.room)
+	}
+	return fmt.Errorf("read the snapshot: %w", err)
+}
+
+// apply applies the changes in a message, and refreshes the copy's reader if it has one.
+func (s *stream) apply(part *client.ReplicateMessage) error {
+	for _, r := range part.Revisions {
+		if err := s.data.apply(r.Revision, r.Entry); err != nil {
+			return err
+		}
+		s.unmeasured += len(r.Entry)
+	}
+	if reader := s.data.Reader; reader != nil {
+		err := reader.Refresh(context.Background())
+		// The outer error hides its cause, as a server's would. The program should see the cause.
+		s.refused = cmp.Or(errors.Unwrap(err), err)
+	}
+	if len(part.Revisions) > 0 {
+		s.data.notify()
+	}
+	return nil
+}
+
+// measure fails if the copy no longer fits into Config.Memory.
+func (s *stream) measure() error {
+	memory := s.follower.config.Memory
+	if memory == nil || time.Since(s.measuredAt) < measureInterval && s.unmeasured < measureBytes {
+		return nil
+	}
+	s.measuredAt, s.unmeasured = time.Now(), 0
+	_, err := memory.resize(&s.held, s.data.Size())
+	return err
+}
+
+// discard stops any snapshot that is being loaded, and releases the copy and its memory.
+func (s *stream) discard() {
+	if s.loader != nil {
+		s.loader.pipe.CloseWithError(errClosed)
+		_, _ = s.loader.end()
+	}
+	if s.data != nil {
+		close(s.data.discarded)
+	}
+	_, _ = s.follower.config.Memory.resize(&s.held, 0) // Shrinking cannot fail.
+	*s = stream{follower: s.follower, wasReady: s.wasReady}
+}
+
+// A snapshotLoader restores a snapshot into a new store, in the background, while the snapshot's bytes
+// are written to the pipe.
+type snapshotLoader struct {
+	pipe   *io.PipeWriter
+	store  *store.Store
+	result chan error // capacity 1
+	// tuples is the announced number of tuples, and room is the memory that they may take.
+	tuples, room int64
+}
+
+func newSnapshotLoader(options store.Options) *snapshotLoader {
+	reader, writer := io.Pipe()
+	l := &snapshotLoader{pipe: writer, store: store.New(options), result: make(chan error, 1)}
+	go func() {
+		err := l.store.Restore(reader)
+		// If err is nil, further writes fail with io.ErrClosedPipe.
+		reader.CloseWithError(err)
+		l.result <- err
+	}()
+	return l
+}
+
+// end closes the pipe, waits for the restore to finish, and returns the store.
+func (l *snapshotLoader) end() (*store.Store, error) {
+	l.pipe.Close()
+	return l.store, <-l.result
+}

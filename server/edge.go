@@ -1,0 +1,280 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/internal/tenantname"
+	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/replica/follower"
+	"github.com/pemba-authz/pemba/server/edge"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// EdgeConfig makes a node an edge. An edge has no disk and is no member of a cluster. It copies some tenants as a client
+// of the cluster, answers questions about them, and refuses all other requests. See docs/guides/edge.md.
+type EdgeConfig struct {
+	// Follow lists the client addresses of the cluster's nodes, each as HOST:PORT.
+	Follow []string
+	// Tenants lists the tenants to copy. An edge needs at least one.
+	Tenants []string
+	// Permissions limits the copies to what some permissions need. The edge then answers only these. An entry is
+	// TYPE#PERMISSION for all tenants, or TENANT:TYPE#PERMISSION for one. A tenant without any is copied completely.
+	Permissions []string
+
+	// KeyFile names the file with the edge's key, which needs the scopes "read" and "watch". It is read whenever the key
+	// is sent, so it can be replaced. Key is the key itself, and is used only if KeyFile is empty.
+	KeyFile, Key string
+	// TLS makes the edge use TLS towards the cluster. CA and Cert imply it.
+	TLS bool
+	// CA is a PEM file with the authorities that sign the cluster's certificates. The default is those of the system.
+	CA string
+	// Cert and CertKey are the PEM files of a client certificate. They are read for each new connection.
+	Cert, CertKey string
+	// Insecure allows plaintext towards addresses that are not loopback addresses.
+	Insecure bool
+}
+
+// IsEnabled reports whether c names a cluster.
+func (c *EdgeConfig) IsEnabled() bool { return len(c.Follow) > 0 }
+
+func (c *EdgeConfig) usesTLS() bool { return c.TLS || c.CA != "" || c.Cert != "" }
+
+// validateEdge refuses the settings that contradict an edge, or that need one.
+func (c *Config) validateEdge() error {
+	e := &c.Edge
+	switch {
+	case !e.IsEnabled() && len(e.Tenants) > 0:
+		return errors.New("--tenant requires --follow; without it, a node has all tenants")
+	case !e.IsEnabled() && !reflect.ValueOf(*e).IsZero():
+		return errors.New("--permission and the flags that begin with --follow- require --follow")
+	case !e.IsEnabled():
+		return nil
+	case c.DataDir != "" || c.Database.IsEnabled() || c.VerifyInterval != 0:
+		return errors.New("--follow excludes --data-dir, --database and --verify-interval, because an edge keeps its copies only in memory")
+	case !reflect.ValueOf(c.Cluster).IsZero():
+		return errors.New("--follow excludes the flags of a cluster, such as --join and --raft-addr, because an edge is a client of its cluster")
+	case c.Backup.To != "" || c.Backup.BootstrapEmpty || c.Restore != (RestoreConfig{}):
+		return errors.New("--follow excludes the flags of backups and restores; use them on the cluster")
+	case !reflect.ValueOf(c.IAM).IsZero():
+		return errors.New("--follow excludes the flags of the IAM and $PEMBA_IAM_MASTER_KEY, because an edge must not hold the master key")
+	case c.Load != "" || c.StoreID != "" || c.Testing || c.Playground != nil:
+		return errors.New("--follow excludes --load, --store-id and --testing, because an edge writes nothing")
+	case c.DefaultLimit != 0 || c.MinReplicaVersion != "":
+		return errors.New("--follow excludes --default-limit and --min-replica-version; use them on the cluster")
+	case (e.Cert == "") != (e.CertKey == ""):
+		return errors.New("--follow-cert and --follow-cert-key must be used together")
+	case e.Insecure && e.usesTLS():
+		return errors.New("--follow-insecure allows plaintext, so it excludes --follow-tls, --follow-ca and --follow-cert")
+	}
+	for _, addr := range e.Follow {
+		host, port, err := net.SplitHostPort(addr)
+		if err != nil || port == "" {
+			return fmt.Errorf("--follow %q: expected HOST:PORT, for example pemba.example.com:50051", addr)
+		}
+		// Even without a key, whoever could change the stream would decide every check.
+		if !e.usesTLS() && !e.Insecure && !system.IsLoopback(host) {
+			return fmt.Errorf("--follow %s: TLS is required for non-loopback addresses; use --follow-tls or --follow-ca, or --follow-insecure to allow plaintext", addr)
+		}
+	}
+	_, err := e.permissionsByTenant()
+	return err
+}
+
+// permissionsByTenant returns the value of edge.Config.Tenants.
+func (c *EdgeConfig) permissionsByTenant() (map[string]authz.PermissionSet, error) {
+	if len(c.Tenants) == 0 {
+		return nil, errors.New("--follow requires at least one --tenant, for example --tenant default")
+	}
+	texts := map[string][]string{}
+	for _, text := range c.Permissions {
+		tenants := c.Tenants
+		if tenant, permission, ok := strings.Cut(text, ":"); ok {
+			if !slices.Contains(c.Tenants, tenant) {
+				return nil, fmt.Errorf("--permission %s: %q is not given with --tenant; expected TYPE#PERMISSION or TENANT:TYPE#PERMISSION", text, tenant)
+			}
+			tenants, text = []string{tenant}, permission
+		}
+		for _, tenant := range tenants {
+			texts[tenant] = append(texts[tenant], text)
+		}
+	}
+	sets := map[string]authz.PermissionSet{}
+	for _, tenant := range c.Tenants {
+		if !store.ValidTenant(tenant) || tenantname.Name(tenant).IsReserved() {
+			return nil, fmt.Errorf("--tenant %q: use 1 to 64 letters, digits, '-', '_' and '.', a letter or digit first", tenant)
+		}
+		set, err := follower.ParsePermissions(texts[tenant])
+		if err != nil {
+			return nil, fmt.Errorf("--%w", err)
+		}
+		sets[tenant] = set
+	}
+	return sets, nil
+}
+
+// loadEdge reads the files that c.Edge names, and returns the configuration of the edge.
+func (c *Config) loadEdge() (config edge.Config, err error) {
+	e := &c.Edge
+	config = edge.Config{
+		Addrs: e.Follow, Insecure: e.Insecure, MaxStaleness: c.MaxStaleness, Retention: cmp.Or(c.HistoryRetention, cluster.DefaultHistoryRetention),
+		Version: c.Version, MemoryLimit: c.MemoryLimit, NodeID: c.NodeID, Log: c.Log,
+	}
+	if config.Tenants, err = e.permissionsByTenant(); err != nil {
+		return config, err
+	}
+	if config.Key, err = e.loadKey(); err != nil {
+		return config, err
+	}
+	config.TLS, err = e.loadTLS()
+	return config, err
+}
+
+// loadKey returns the function that supplies the edge's key, or nil if it has none. While the file is missing or
+// empty, as it may be during a rotation, the function returns the last key.
+func (c *EdgeConfig) loadKey() (func(context.Context) (string, error), error) {
+	if c.KeyFile == "" && c.Key == "" {
+		return nil, nil
+	}
+	source, text := "$PEMBA_FOLLOW_KEY", []byte(c.Key)
+	if c.KeyFile != "" {
+		var err error
+		source = "--follow-key-file"
+		if text, err = system.ReadFile(c.KeyFile); err != nil {
+			return nil, fmt.Errorf("%s: %w", source, err)
+		}
+	}
+	key, ok := parseEdgeKey(text)
+	if !ok {
+		return nil, fmt.Errorf(`%s: expected only the key that "pemba key create" has printed`, source)
+	}
+	var last atomic.Pointer[string]
+	last.Store(&key)
+	return func(context.Context) (string, error) {
+		// A pipe can be read only once.
+		if info, err := os.Stat(c.KeyFile); err == nil && info.Mode().IsRegular() {
+			text, _ := os.ReadFile(c.KeyFile) // After an error, the text is no key.
+			if key, ok := parseEdgeKey(text); ok {
+				last.Store(&key)
+			}
+		}
+		return *last.Load(), nil
+	}, nil
+}
+
+func parseEdgeKey(text []byte) (key string, ok bool) {
+	key = strings.TrimSpace(string(text))
+	return key, key != "" && !strings.ContainsFunc(key, func(r rune) bool { return r <= ' ' || r > '~' })
+}
+
+// loadTLS returns the configuration of TLS towards the cluster, or nil for plaintext.
+func (c *EdgeConfig) loadTLS() (*tls.Config, error) {
+	if !c.usesTLS() {
+		return nil, nil
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if c.CA != "" {
+		text, err := system.ReadFile(c.CA)
+		if err != nil {
+			return nil, fmt.Errorf("--follow-ca: %w", err)
+		}
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(text) {
+			return nil, fmt.Errorf("--follow-ca %s: the file has no certificate in the PEM format", c.CA)
+		}
+	}
+	if c.Cert == "" {
+		return config, nil
+	}
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		pair, err := tls.LoadX509KeyPair(c.Cert, c.CertKey)
+		if err != nil {
+			return nil, fmt.Errorf("--follow-cert and --follow-cert-key: %w", err)
+		}
+		return &pair, nil
+	}
+	_, err := config.GetClientCertificate(nil)
+	return config, err
+}
+
+// openEdge starts to copy the tenants, and returns without waiting for them.
+func (s *Server) openEdge() (backend, error) {
+	node, err := edge.Start(s.edge)
+	if err != nil {
+		return nil, fmt.Errorf("--follow: %w", err)
+	}
+	return edgeBackend{node, &s.config}, nil
+}
+
+// edgeBackend has copies of some tenants of a cluster. It writes nothing, and so cannot fail.
+type edgeBackend struct {
+	*edge.Node
+	config *Config
+}
+
+func (b edgeBackend) Directory() commitlog.Directory              { return b.Node }
+func (b edgeBackend) Failed() <-chan struct{}                     { return nil }
+func (b edgeBackend) Err() error                                  { return nil }
+func (b edgeBackend) QueueBudget() *work.Budget                   { return nil }
+func (b edgeBackend) PinnedTenants() []string                     { return nil }
+func (b edgeBackend) NoteRequest()                                {}
+func (b edgeBackend) JoinError() error                            { return nil }
+func (b edgeBackend) AuditShortfalls() map[string]audit.Shortfall { return nil }
+func (b edgeBackend) BackupRecord() []byte                        { return nil }
+func (b edgeBackend) Announce(context.Context, string)            {}
+
+func (b edgeBackend) upstream() commitlog.Upstream                        { return commitlog.Cluster }
+func (b edgeBackend) collect(w metricWriter)                              { w.edge(b.Tenants(), b.config.MaxStaleness) }
+func (b edgeBackend) updateAlarms()                                       {}
+func (b edgeBackend) forwardsWrites() bool                                { return false }
+func (b edgeBackend) runBackups(context.Context, *Server, *authz.Service) {}
+
+// KeysChanged logs what other nodes add to their audit trail.
+func (b edgeBackend) KeysChanged(change string) { b.config.Log.Info("keys file", "change", change) }
+
+func (b edgeBackend) Shutdown(time.Time) error {
+	b.Close()
+	return nil
+}
+
+// problems returns a problem for each tenant that the edge does not answer for, or that lags while others do not.
+func (b edgeBackend) problems() (list []commitlog.Problem) {
+	youngest := b.LastContact()
+	for _, t := range b.Tenants() {
+		add := func(cause commitlog.Cause, format string, args ...any) {
+			p := newProblem(cause, b.config.NodeID, format, args...)
+			if t.Err != nil {
+				p.Detail += fmt.Sprintf(" The last error was: %v.", t.Err)
+			}
+			p.Tenant, p.BlocksRestarts = t.Name, false
+			list = append(list, p)
+		}
+		switch {
+		case !t.HasCopy && t.Err == nil:
+			add(commitlog.ProblemNoCopy, "The edge is loading the tenant %q.", t.Name)
+		case !t.HasCopy:
+			add(commitlog.ProblemNoCopy, "The edge has no copy of the tenant %q.", t.Name)
+		case t.Age > b.config.MaxStaleness:
+			add(commitlog.ProblemNoCopy, "The copy of the tenant %q is %v old, so the edge does not use it.", t.Name, t.Age.Round(time.Second))
+		case t.Age > maxAge && youngest <= maxAge:
+			add(commitlog.ProblemLagging, "The copy of the tenant %q has not been up to date for %v.", t.Name, t.Age.Round(time.Second))
+		}
+	}
+	return list
+}

@@ -1,0 +1,318 @@
+// Package edge is the backend of a node that has no log of its own. It follows some tenants of a cluster as an ordinary
+// client, and offers their copies to package authz as logs that refuse every write. See ../DESIGN.md.
+//
+// This package is not part of the supported API and may change in any version.
+package edge
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/commitlog/clock"
+	"github.com/pemba-authz/pemba/proto/apierr"
+	"github.com/pemba-authz/pemba/replica/follower"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// Config configures a Node. All fields but Key, TLS and Insecure are required.
+type Config struct {
+	// Addrs, Key, TLS and Insecure say how to reach the cluster. See client.Config, whose KeyFunc is Key.
+	Addrs    []string
+	Key      func(context.Context) (string, error)
+	TLS      *tls.Config
+	Insecure bool
+
+	// Tenants has the permissions to copy for each tenant.
+	Tenants map[string]authz.PermissionSet
+	// MaxStaleness, Retention and Version are those of follower.Config.
+	MaxStaleness, Retention time.Duration
+	Version                 string
+	// MemoryLimit is the memory of the process, in bytes. The copies together may take copiesPercent of it.
+	MemoryLimit int64
+
+	NodeID string
+	Log    *slog.Logger
+}
+
+const (
+	// copiesPercent leaves room for requests, caches, garbage and the second copy that a compaction makes.
+	copiesPercent = 50
+	// readyInterval is how often AwaitReady looks at the copies.
+	readyInterval = 5 * time.Millisecond
+)
+
+// A Node holds the copies of an edge. It implements commitlog.Directory for them, and authz.Node with a log that
+// has no tenants. It is safe for concurrent use.
+type Node struct {
+	readOnly
+	config Config
+	client *client.Client
+	// followers has one for each tenant. It never changes.
+	followers map[string]*follower.Follower
+	// empty is the store of the node's own log. The copies share its symbols.
+	empty  *store.Store
+	clock  *clock.Clock
+	alarms *commitlog.Alarms
+	// hasStarted is set once each tenant has been loaded, or has failed to load.
+	hasStarted atomic.Bool
+}
+
+// Start starts to copy the tenants, and returns at once. It fails only if c is invalid. Close the Node after use.
+func Start(c Config) (*Node, error) {
+	conn, err := client.Dial(client.Config{Addrs: c.Addrs, KeyFunc: c.Key, TLS: c.TLS, Insecure: c.Insecure})
+	if err != nil {
+		return nil, err
+	}
+	n := &Node{config: c, client: conn, followers: map[string]*follower.Follower{}, empty: store.New(store.Options{}), alarms: commitlog.NewAlarms(c.Log)}
+	n.clock = clock.NewManual(n.now)
+	memory := &follower.Memory{
+		Limit: c.MemoryLimit / 100 * copiesPercent,
+		Fix:   fmt.Sprintf("all copies together may take %d %% of --memory-limit, so raise that, or copy less with --permission", copiesPercent),
+	}
+	for tenant, permissions := range c.Tenants {
+		n.followers[tenant] = follower.Start(conn, follower.Config{
+			Tenant: tenant, Permissions: permissions, Version: c.Version, MaxStaleness: c.MaxStaleness, Retention: c.Retention,
+			Memory: memory, Symbols: n.empty.Symbols(), Log: c.Log,
+		})
+	}
+	return n, nil
+}
+
+// Close discards the copies and closes the connections to the cluster.
+func (n *Node) Close() {
+	for _, f := range n.followers {
+		f.Close()
+	}
+	n.client.Close()
+}
+
+// copies yields the copies that exist, in no particular order.
+func (n *Node) copies(yield func(*follower.Copy) bool) {
+	for _, f := range n.followers {
+		if c := f.Copy(); c != nil && !yield(c) {
+			return
+		}
+	}
+}
+
+// now returns the cluster's time, by which the keys of the edge's callers expire. Without a copy, it returns the wall clock.
+func (n *Node) now() int64 {
+	for c := range n.copies {
+		return c.Clock().Read().Time()
+	}
+	return time.Now().UnixNano()
+}
+
+// Ready reports whether there is a copy. At the start, it also waits until every other tenant has been loaded or has
+// failed. A tenant that fails does not take the others out of service.
+func (n *Node) Ready() bool {
+	hasCopy, isLoading := false, false
+	for _, f := range n.followers {
+		if f.Copy() != nil {
+			hasCopy = true
+		} else if f.Err() == nil {
+			isLoading = true
+		}
+	}
+	if hasCopy && !isLoading {
+		n.hasStarted.Store(true)
+	}
+	return hasCopy && n.hasStarted.Load()
+}
+
+// AwaitReady waits until the node is ready. It fails only if ctx ends.
+func (n *Node) AwaitReady(ctx context.Context) error {
+	tick := time.NewTicker(readyInterval)
+	defer tick.Stop()
+	for !n.Ready() {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// LastContact returns the age of the youngest copy.
+func (n *Node) LastContact() time.Duration {
+	age := time.Duration(math.MaxInt64)
+	for c := range n.copies {
+		age = min(age, c.LastContact())
+	}
+	return age
+}
+
+// HasLeader reports whether any copy is being updated.
+func (n *Node) HasLeader() bool {
+	for c := range n.copies {
+		if c.HasLeader() {
+			return true
+		}
+	}
+	return false
+}
+
+// Health describes the node.
+func (n *Node) Health() commitlog.Health {
+	h := commitlog.Health{
+		NodeID: n.config.NodeID, State: commitlog.StateDisconnected, Ready: n.Ready(), LastContact: n.LastContact(), Level: store.FeatureLevel,
+		Memory: commitlog.MemoryUse{Limit: n.config.MemoryLimit}, Alarms: n.alarms.Active(), AlarmsRaised: n.alarms.TimesRaised(),
+	}
+	if n.HasLeader() {
+		h.State = commitlog.StateConnected
+	}
+	for c := range n.copies {
+		h.Memory.Used += c.Size()
+	}
+	return h
+}
+
+// Nodes describes only this node, because an edge is no member of its cluster.
+func (n *Node) Nodes(context.Context) []commitlog.NodeStatus {
+	h := n.Health()
+	return []commitlog.NodeStatus{{
+		ID: h.NodeID, State: h.State, Version: n.config.Version, Level: h.Level, Ready: h.Ready, LastContact: h.LastContact, Memory: h.Memory, Alarms: h.Alarms,
+	}}
+}
+
+// Stats adds up the statistics of the copies.
+func (n *Node) Stats() (sum store.Stats) {
+	for c := range n.copies {
+		s := c.Store().Stats()
+		sum.Tenants++
+		sum.Tuples += s.Tuples
+		sum.Versions += s.Versions
+		sum.Objects += s.Objects
+		sum.Records += s.Records
+		sum.Changes += s.Changes
+	}
+	return sum
+}
+
+// A TenantStatus describes the copy of one tenant.
+type TenantStatus struct {
+	Name    string
+	HasCopy bool
+	// Age is an upper bound for the age of the copy, if there is one.
+	Age time.Duration
+	// Loads counts the snapshots that have been loaded.
+	Loads uint64
+	// Err says why there is no copy, or why it is not being updated. It is nil while a snapshot is being loaded.
+	Err error
+}
+
+// Tenants describes all tenants, ordered by name.
+func (n *Node) Tenants() []TenantStatus {
+	var all []TenantStatus
+	for _, name := range slices.Sorted(maps.Keys(n.followers)) {
+		f := n.followers[name]
+		status := TenantStatus{Name: name, Loads: f.Loads(), Err: f.Err()}
+		if c := f.Copy(); c != nil {
+			status.HasCopy, status.Age = true, c.LastContact()
+		}
+		all = append(all, status)
+	}
+	return all
+}
+
+// Open implements commitlog.Directory. Every request passes through it, so it refuses a stale copy for all modes of
+// consistency. Such a copy would not learn that its tenant was deleted or the edge's key revoked.
+func (n *Node) Open(_ context.Context, tenant string) (commitlog.Log, error) {
+	f := n.followers[tenant]
+	if f == nil {
+		return nil, commitlog.ErrNotCopied
+	}
+	c := f.Copy()
+	if c == nil {
+		return nil, noCopy(tenant, f.Err())
+	}
+	if err := c.RequireFresh(); err != nil {
+		return nil, err
+	}
+	return copyLog{Copy: c}, nil
+}
+
+// noCopy returns the error for a tenant that the edge should have, but has not. cause is the result of Follower.Err.
+func noCopy(tenant string, cause error) error {
+	e := &authz.Error{Reason: apierr.NotReady, Message: fmt.Sprintf("this edge is loading the tenant %q", tenant), Fix: "ask the cluster, or try again later"}
+	if refusal, ok := errors.AsType[*client.Error](cause); ok && refusal.Reason == client.ReasonUnknownTenant {
+		return commitlog.ErrNotCopied
+	}
+	if cause != nil {
+		e.Message = fmt.Sprintf("this edge has no copy of the tenant %q (%v)", tenant, cause)
+	}
+	return e
+}
+
+// Peek implements commitlog.Directory.
+func (n *Node) Peek(tenant string) commitlog.Log {
+	if f := n.followers[tenant]; f != nil {
+		if c := f.Copy(); c != nil {
+			return copyLog{Copy: c}
+		}
+	}
+	return n
+}
+
+// Loaded implements commitlog.Directory.
+func (n *Node) Loaded() iter.Seq[commitlog.Log] {
+	return func(yield func(commitlog.Log) bool) {
+		for c := range n.copies {
+			if !yield(copyLog{Copy: c}) {
+				return
+			}
+		}
+	}
+}
+
+// Follow implements commitlog.Directory. Only the cluster has streams of changes.
+func (n *Node) Follow(context.Context, string) (commitlog.Log, error) {
+	return nil, commitlog.ErrNotCopied
+}
+
+// List implements commitlog.Directory. Only the cluster knows its tenants.
+func (n *Node) List(context.Context, string, int) ([]commitlog.Tenant, error) {
+	return nil, commitlog.ErrNotCopied
+}
+
+// Describe implements commitlog.Directory. Only the cluster knows its tenants.
+func (n *Node) Describe(context.Context, []string) ([]commitlog.Tenant, error) {
+	return nil, commitlog.ErrNotCopied
+}
+
+// Alarms returns the alarms of the node, all of which its owner raises.
+func (n *Node) Alarms() *commitlog.Alarms { return n.alarms }
+
+// The remaining methods are those of a node whose own log is empty, and which has no audit trail.
+
+func (n *Node) Store() *store.Store                       { return n.empty }
+func (n *Node) Clock() *clock.Clock                       { return n.clock }
+func (n *Node) Wait(context.Context, uint64) error        { return commitlog.ErrNotCopied }
+func (n *Node) ReadIndex(context.Context) (uint64, error) { return 0, commitlog.ErrNotCopied }
+func (n *Node) CheckAhead(context.Context, uint64) error  { return commitlog.ErrNotCopied }
+func (n *Node) Retention() time.Duration                  { return n.config.Retention }
+func (n *Node) IsLeader() bool                            { return false }
+func (n *Node) FeatureLevel() int                         { return store.FeatureLevel }
+func (n *Node) Refused(audit.Refusal)                     {}
+
+func (n *Node) Audit(context.Context, audit.Query) (*audit.Page, error) {
+	return nil, commitlog.ErrNoTrail
+}
+
+func (n *Node) HoldLevel(context.Context, commitlog.Actor, bool) (int, error) {
+	return 0, commitlog.ErrNotCopied
+}

@@ -1,0 +1,191 @@
+//go:build linux
+
+package histories
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/pemba-authz/pemba/test/freeport"
+)
+
+// edgeStaleness is the --max-staleness of the edges. Their faults can last longer.
+const edgeStaleness = 2 * time.Second
+
+// An edge is a process of "pemba serve --follow". It runs in the network of the test, and reaches each node through
+// a relay, so that it can be cut off even without root.
+type edge struct {
+	*node
+	args   []string
+	relays []net.Listener
+	// isCut makes the relays hold back all data, as a broken cable would.
+	isCut atomic.Bool
+}
+
+// startEdges starts n edges, and does not wait for them. Every second one copies only some permissions.
+func (c *cluster) startEdges(n int) error {
+	for i := range n {
+		sandbox, err := newSandbox("127.0.0.1", 0)
+		if err != nil {
+			return err
+		}
+		id := fmt.Sprint("edge", i+1)
+		e := &edge{node: &node{id: id, index: len(c.conns), sandbox: sandbox, dir: filepath.Join(c.dir, id), grpc: freeport.Addr(), isEdge: true}}
+		c.edges = append(c.edges, e)
+		conn, err := c.dialWith(e.grpc, func(ctx context.Context, addr string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		})
+		if err != nil {
+			return err
+		}
+		c.conns = append(c.conns, conn)
+		var follow []string
+		for _, n := range c.nodes {
+			listener, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				return err
+			}
+			e.relays, follow = append(e.relays, listener), append(follow, listener.Addr().String())
+			go e.relay(listener, func() (net.Conn, error) { return c.reach(context.Background(), n.grpc) })
+		}
+		e.args = []string{
+			"serve", "--node-id", id, "--listen", e.grpc, "--admin-addr", "off", "--follow", strings.Join(follow, ","), "--tenant", "default",
+			"--max-staleness", edgeStaleness.String(),
+		}
+		if i%2 == 1 {
+			e.args = append(e.args, "--permission", "doc#view,secret#view")
+		}
+		if err := errors.Join(os.MkdirAll(e.dir, 0o700), e.start(c.program.path, e.args, nil)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// relay connects each client of listener to the result of dial, until listener is closed.
+func (e *edge) relay(listener net.Listener, dial func() (net.Conn, error)) {
+	for {
+		from, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		go func() {
+			defer from.Close()
+			to, err := dial()
+			if err != nil {
+				return
+			}
+			go func() {
+				defer to.Close()
+				_, _ = io.Copy(cable{to, e}, from) // Any error ends the connection.
+			}()
+			_, _ = io.Copy(cable{from, e}, to)
+		}()
+	}
+}
+
+// A cable is a connection whose writes wait while its edge is cut off.
+type cable struct {
+	to   net.Conn
+	edge *edge
+}
+
+func (c cable) Write(b []byte) (int, error) {
+	for c.edge.isCut.Load() {
+		pause(context.Background(), 5*time.Millisecond)
+	}
+	return c.to.Write(b)
+}
+
+func (e *edge) close() {
+	if e.current() != nil {
+		_ = e.kill()
+	}
+	for _, listener := range e.relays {
+		listener.Close()
+	}
+	e.sandbox.close()
+}
+
+// harmEdges injects the faults of each edge until ctx ends.
+func (r *run) harmEdges(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	for i, e := range r.cluster.edges {
+		wg.Go(func() {
+			if err := r.harmEdge(ctx, e, rand.New(rand.NewPCG(r.seed, 2<<32+uint64(i)))); err != nil {
+				r.history.violation("edge %s: %v", e.name(), err)
+			}
+		})
+	}
+}
+
+// harmEdge kills, freezes and cuts off e, in rounds of random order. The last two faults outlast edgeStaleness in the first round.
+func (r *run) harmEdge(ctx context.Context, e *edge, random *rand.Rand) error {
+	length := edgeStaleness + time.Second
+	faults := []func() error{
+		func() error { return errors.Join(e.kill(), e.start(r.program.path, e.args, nil)) },
+		func() error {
+			err := e.signal(syscall.SIGSTOP, false)
+			pause(ctx, length)
+			return errors.Join(err, e.signal(syscall.SIGCONT, false))
+		},
+		func() error {
+			e.isCut.Store(true)
+			defer e.isCut.Store(false)
+			pause(ctx, length)
+			return nil
+		},
+	}
+	for {
+		for _, i := range random.Perm(len(faults)) {
+			if !pause(ctx, time.Duration(500+random.IntN(1000))*time.Millisecond) {
+				return nil
+			}
+			if why := e.unexpectedExit(); why != "" {
+				return errors.New(why)
+			}
+			if err := faults[i](); err != nil {
+				return err
+			}
+		}
+		length = time.Duration(random.Int64N(int64(3 * edgeStaleness)))
+	}
+}
+
+// askEdge sends random checks to e at random consistency levels until ctx ends. It also writes, so that the next check at
+// "latest" or with a token must see a very recent change.
+func (c *client) askEdge(ctx context.Context, e *edge) {
+	for c.think(ctx) {
+		if c.rand.IntN(4) == 0 {
+			c.write(ctx, randomUpdates(c.rand)...)
+		}
+		l, t := c.randomLevel()
+		_, _ = c.ask(ctx, e.node, randomQuestion(c.rand), l, t)
+	}
+}
+
+// awaitEdges waits until every edge answers at "latest" again.
+func (r *run) awaitEdges(ctx context.Context, c *client) error {
+	for _, e := range r.cluster.edges {
+		err := retryUntil(ctx, func() error {
+			_, err := c.ask(ctx, e.node, randomQuestion(c.rand), latest, token{})
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("%s does not answer at latest: %w\n%s", e.name(), err, e.tail(20))
+		}
+	}
+	return nil
+}
