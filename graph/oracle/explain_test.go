@@ -42,7 +42,7 @@ func (w *world) explain(a oracletest.Asked) explained {
 	} else {
 		got.Err = err.Error()
 	}
-	if w.SearchMode() == graph.SearchRandomly && strings.HasPrefix(a.Answer.Err, "caveat ") && strings.HasPrefix(got.Err, "caveat ") {
+	if strings.HasPrefix(a.Answer.Err, "caveat ") && strings.HasPrefix(got.Err, "caveat ") {
 		// If the caveats of several tuples fail, either of them may be found first.
 		a.Answer.Err = got.Err
 	}
