@@ -56,7 +56,7 @@ func (s claim) broken(old, new oracle.Value) string {
 func TestDiff_ClaimsHold(t *testing.T) { testClaims(t, 600, 200, oracletest.Mutant) }
 
 func TestDiff_ClaimsHoldForCaveatsSubjectTypesAndRenames(t *testing.T) {
-	testClaims(t, 600, 50, func(r *rand.Rand, s *schema.Schema) *schema.Schema {
+	testClaims(t, 960, 50, func(r *rand.Rand, s *schema.Schema) *schema.Schema {
 		if r.IntN(3) == 0 {
 			s = oracletest.Mutant(r, s)
 		}
