@@ -124,7 +124,8 @@ func (l *openLog) freshFor() time.Duration {
 }
 
 func notReady() *Error {
-	return &Error{Reason: apierr.NotReady, Message: "this node is still catching up, or its clock is wrong", Fix: "try another node, or try again later"}
+	return &Error{Reason: apierr.NotReady,
+		Message: "this node is still catching up, its disk is full, or its clock is wrong", Fix: "try another node, or try again later"}
 }
 
 // catchUp waits until the store includes every write that was acknowledged before

@@ -92,7 +92,7 @@ func problemsOf(n commitlog.NodeStatus, isStale bool) []commitlog.Problem {
 	case !n.Ready:
 		add(commitlog.ProblemCatchingUp, "The node is catching up.")
 	case isStale:
-		add(commitlog.ProblemStale, "The node has not been up to date for %v, so it refuses requests.", n.LastContact.Round(time.Second))
+		add(commitlog.ProblemStale, "The node has not been up to date for %v, so it is not ready.", n.LastContact.Round(time.Second))
 	case n.Lag > maxLag:
 		add(commitlog.ProblemLagging, "The node is %d revisions behind.", n.Lag)
 	case n.LastContact > maxAge:

@@ -15,8 +15,11 @@ groups:
             {{- with $labels.tenant }} in tenant {{ . }}{{ end }}. "pemba cluster status" prints the details.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#problems
       # These problems are normal for a while, as during a rolling restart.
+      # A voter counts as missing until it has caught up, so that a crash loop does not restart the five minutes.
       - alert: PembaLastingProblem
-        expr: max without (instance, pod) (pemba_problem{severity="warning"} or pemba_problem{cause=~"voter_missing|two_voters|catching_up|keys_differ"}) == 1
+        expr: >-
+          max without (instance, pod) (pemba_problem{severity="warning"} or pemba_problem{cause=~"voter_missing|two_voters|catching_up|keys_differ"}
+          or max_over_time(pemba_problem{cause="voter_missing"}[5m]) and ignoring (cause, instance, pod) pemba_problem{cause="catching_up"} == 1) == 1
         for: 5m
         annotations:
           summary: >-

@@ -86,6 +86,19 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[20m])', eval_time: 20m}
 
+  - name: a voter in a crash loop counts as missing until it has caught up
+    interval: 1m
+    input_series:
+      - {series: 'up{job="pemba",instance="n1"}', values: 1x20}
+      - {series: 'pemba_problem{instance="n1",cause="voter_missing",severity="critical",node_id="n2"}', values: 1 stale _ 1 stale _ 1 stale}
+      - {series: 'pemba_problem{instance="n1",cause="catching_up",severity="critical",node_id="n2"}', values: _ 1 1 stale 1 1 stale 1 stale}
+    promql_expr_test:
+      - expr: 'count by (cause, node_id) (ALERTS{alertstate="firing"})'
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{cause="voter_missing",node_id="n2"}', value: 1}
+      - {expr: 'count(ALERTS)', eval_time: 9m}
+
   - name: all nodes are gone, together with their targets
     interval: 1m
     input_series:
