@@ -45,7 +45,7 @@ func (n *conformanceNode) awaitCounted(method string, attackers ...*attacker) {
 		for _, a := range attackers {
 			open += len(a.open) - int(a.ended.Load())
 		}
-		return n.used("requests") >= open
+		return n.used("requests")+n.used("spare_requests") >= open
 	})
 }
 
@@ -127,6 +127,49 @@ func TestConformance_UnfinishedRequestsOfOtherKeysMakeWay(t *testing.T) {
 			return err == nil && reason == "answered"
 		})
 		a.reset()
+	}
+}
+
+// Unread responses and streams are not unfinished. There are more keys than spare requests.
+func TestConformance_OtherKeysLeaveSpareRequests(t *testing.T) {
+	for method, how := range map[string]attack{
+		pb.PermissionService_Check_FullMethodName: unreadCheck(t),
+		healthpb.Health_Watch_FullMethodName:      completeAttack(t, &healthpb.HealthCheckRequest{}, false),
+	} {
+		n := openSmall(t)
+		n.createTenant("shop")
+		var keys []string
+		for i := range 24 {
+			keys = append(keys, fmt.Sprint("editor", i))
+			n.keys.add(t, keys[i], "may=check,read,write", "tenants=shop")
+		}
+		n.keys.write(t, "")
+		n.Reload()
+		n.eventually("the keys are loaded", func() bool {
+			return n.client.ask(n.keys.of[keys[23]], pb.CallerService_WhoAmI_FullMethodName).GetReason() == ""
+		})
+		n.awaitIdle()
+		var all []*attacker
+		for _, key := range keys {
+			a := n.newAttacker()
+			all = append(all, a)
+			// One call at a time, so that none is unfinished.
+			for ended := a.ended.Load(); a.ended.Load() == ended; {
+				answered := a.answered.Load()
+				a.begin(method[1:], n.keys.of[key], 1, how)
+				n.eventually("the call is answered", func() bool { return a.answered.Load() > answered })
+			}
+		}
+		if spare := n.used("spare_requests"); spare != 16 {
+			t.Errorf("%s: the keys hold %d spare requests, want all 16", method, spare)
+		}
+		if reason, text := n.about("shop", n.keys.of[shopKeys[0]], pb.TupleService_Write_FullMethodName); reason != "answered" {
+			t.Errorf("%s: a write of another key: %s", method, text)
+		}
+		for _, a := range all {
+			a.conn.Close()
+		}
+		n.awaitIdle()
 	}
 }
 

@@ -98,6 +98,8 @@ type call struct {
 	slots *budget
 	// hasSpareProbe says that the call holds conn.spareProbe.
 	hasSpareProbe bool
+	// hasSpareRequest says that the call has been added to pools.spare.
+	hasSpareRequest bool
 	// requests is what the call holds of pool.requests. See requestWeight.
 	requests int64
 	// requestBytes and responseBytes are what the call holds of the pool's byte budgets.
@@ -268,6 +270,9 @@ func (c *call) takeOpenRequest() error {
 		// Other clients have filled the pool with answers that they do not read.
 		c.hasSpareProbe = true
 		return nil
+	case c.server.pools.spare.add(c):
+		c.hasSpareRequest = true
+		return nil
 	}
 	return err
 }
@@ -347,7 +352,11 @@ func (c *call) releaseResponsesLocked() {
 	if c.hasSpareProbe {
 		c.conn.spareProbe.Store(false)
 	}
+	if c.hasSpareRequest {
+		c.server.pools.spare.remove(c)
+	}
 	c.hasSpareProbe = false
+	c.hasSpareRequest = false
 	c.requests = 0
 	c.responseBytes = 0
 	c.isLingering = false

@@ -27,6 +27,8 @@ type pools struct {
 	probes *pool
 	// health is for probes that are answered at once. They all belong to healthOwner.
 	health *pool
+	// spare has the calls of clients that are open beyond their share.
+	spare *spareTable
 }
 
 // healthOwner is the owner of all calls in pools.health. So the oldest unfinished one makes way, whatever its address.
@@ -52,6 +54,7 @@ func newPools(c Config) pools {
 		logins:    newPool("logins", c, otherPoolDivisor, work.AddressPart),
 		probes:    newPool("probes", c, otherPoolDivisor, work.AddressPart),
 		health:    newPool("health", c, otherPoolDivisor, work.OwnerPart),
+		spare:     newSpareTable(c.MaxRequests),
 	}
 }
 
