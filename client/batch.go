@@ -186,7 +186,9 @@ func (b *batcher) send(t *batch) {
 		if b.client.config.hasCallers() {
 			ctx = context.WithValue(ctx, callerKey{}, caller{key: t.queue.key.key})
 		}
-		reply, err := b.client.read(ctx, pb.PermissionService_BatchCheck_FullMethodName, m, new(pb.BatchCheckResponse))
+		policy := b.client.questionPolicy(t.queue.key.consistency)
+		policy.IsMerged = true
+		reply, err := b.client.read(ctx, policy, pb.PermissionService_BatchCheck_FullMethodName, m, new(pb.BatchCheckResponse))
 		batchRequests.Put(t.request)
 		t.err = err
 		if err == nil {

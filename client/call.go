@@ -24,10 +24,10 @@ func (c *Client) withTimeout(ctx context.Context) (context.Context, context.Canc
 
 // read makes a unary call that has no side effects, so it can be retried and hedged. It continues until
 // a server answers or ctx ends. The reply is out, or a new message of the same type if a hedge won.
-func (c *Client) read(ctx context.Context, method string, in, out proto.Message) (proto.Message, error) {
+func (c *Client) read(ctx context.Context, policy failover.Policy, method string, in, out proto.Message) (proto.Message, error) {
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
-	call := c.pool.NewCall(c.firstServer(), c.policy(failover.Policy{}))
+	call := c.pool.NewCall(c.firstServer(), c.policy(policy))
 	var reply proto.Message
 	s, err := call.Run(ctx, func(s *failover.Server) (responder *failover.Server, err error) {
 		reply, responder, err = c.attempt(ctx, &call, s, method, in, out)
@@ -39,7 +39,7 @@ func (c *Client) read(ctx context.Context, method string, in, out proto.Message)
 // callError translates the results of failover.Call.Run to an *Error, or nil. With
 // Config.InOrder, it also makes the next call begin at s.
 func (c *Client) callError(ctx context.Context, s *failover.Server, err error) error {
-	if c.config.InOrder && s != nil {
+	if c.config.InOrder && s != nil && !s.IsEdge() {
 		c.start.Store(uint32(s.Index))
 	}
 	switch {
@@ -75,6 +75,11 @@ func (c *Client) finalError(ctx context.Context, e *Error) error {
 // then counts as tried. It returns the first reply and the server that sent it.
 func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.Server,
 	method string, in, out proto.Message) (proto.Message, *failover.Server, error) {
+	if s.IsEdge() {
+		ctx, cancel := context.WithTimeout(ctx, call.AttemptTimeout(ctx, s))
+		defer cancel()
+		return out, s, s.Conn.Invoke(c.headers.forRequest(ctx, in), method, in, out, staticMethod...)
+	}
 	if len(c.pool.Servers) == 1 || c.config.HedgeAfter < 0 {
 		err := s.Conn.Invoke(c.headers.forRequest(ctx, in), method, in, out, staticMethod...)
 		c.pool.RecordRead(ctx, s, err == nil)

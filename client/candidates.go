@@ -72,7 +72,7 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 		Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: tuplepb.Subject(r.Subject), Through: r.Through,
 		ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly, Limit: uint32(limit),
 	}
-	stream := &failover.Stream[pb.ListObjectsResponse]{IdleTimeout: c.config.Timeout}
+	stream := &failover.Stream[pb.ListObjectsResponse]{IdleTimeout: c.config.Timeout, StartsOver: true}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
 		// This stream cannot be resumed, so each attempt starts from the beginning.
 		found = Candidates{IDs: []string{}, Subjects: map[string][]tuple.Subject{}}
@@ -97,7 +97,7 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 	}
 	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (string, error) {
 		request.Consistency = consistency.message()
-		err := runStream(ctx, c, r.Tenant, stream, failover.Policy{})
+		err := runStream(ctx, c, r.Tenant, stream, c.questionPolicy(consistency))
 		return found.Token, err
 	})
 	switch {

@@ -76,7 +76,7 @@ func (c *Client) checkMessage(r *CheckRequest, consistency Consistency) (*pb.Che
 // there is no decision. A denial is not an error.
 func (c *Client) Check(ctx context.Context, r CheckRequest) (Answer, error) {
 	var who caller
-	if c.config.hasCallers() {
+	if c.config.hasCallers() && !c.config.defersKey() {
 		var cancel context.CancelFunc
 		ctx, cancel = c.withTimeout(ctx)
 		defer cancel()
@@ -192,7 +192,7 @@ func (c *Client) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, e
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	ask := func(items []*pb.BatchCheckItem, offset int, consistency Consistency) (BatchAnswer, error) {
-		reply, err := c.read(ctx, pb.PermissionService_BatchCheck_FullMethodName, &pb.BatchCheckRequest{
+		reply, err := c.read(ctx, c.questionPolicy(consistency), pb.PermissionService_BatchCheck_FullMethodName, &pb.BatchCheckRequest{
 			Tenant: c.tenant(r.Tenant), Items: items, Consistency: consistency.message(),
 			ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly,
 		}, new(pb.BatchCheckResponse))

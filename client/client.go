@@ -29,6 +29,8 @@ type Client struct {
 // connections holds what a Client shares with the Clients that are derived from it.
 type connections struct {
 	pool *failover.Pool
+	// edge is nil unless Config.Edge is set.
+	edge *failover.Edge
 	// start is the index of the server to try first.
 	start atomic.Uint32
 	// hedgesInFlight counts the running second attempts.
@@ -50,6 +52,12 @@ func Dial(config Config) (*Client, error) {
 		return nil, err
 	}
 	c := newClient(&connections{pool: pool}, config)
+	if config.Edge != "" {
+		if c.edge, err = failover.OpenEdge(config.Edge, config.edgeDialOptions()); err != nil {
+			pool.Close()
+			return nil, err
+		}
+	}
 	if !config.InOrder {
 		c.start.Store(rand.Uint32N(uint32(len(c.pool.Servers))))
 	}
@@ -91,6 +99,9 @@ func (c *Client) PreferNext() { c.start.Store((c.start.Load() + 1) % uint32(len(
 // Close closes the connections. Calls in flight fail.
 func (c *Client) Close() error {
 	c.pool.Close()
+	if c.edge != nil {
+		c.edge.Close()
+	}
 	return nil
 }
 
@@ -114,11 +125,13 @@ func (c *Client) firstServer() int {
 	return int(c.start.Load())
 }
 
-// isConnected reports whether a healthy server is connected.
-func (c *Client) isConnected() bool { return c.pool.Pick(int(c.start.Load())).IsHealthy() }
+// isConnected reports whether the edge is up, or a healthy server is connected.
+func (c *Client) isConnected() bool {
+	return c.edge.IsUp() || c.pool.Pick(int(c.start.Load())).IsHealthy()
+}
 
 // Conn returns a connection for generated gRPC stubs, to call methods that this package does not wrap.
-// Each call carries the Client's key and goes to the healthiest server. Calls are not retried.
+// Each call carries the Client's key and goes to the healthiest server of the cluster. Calls are not retried.
 // Unary calls also name their tenant in the header pemba-tenant, for proxies; streams do not.
 func (c *Client) Conn() grpc.ClientConnInterface { return anyServer{c} }
 

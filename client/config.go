@@ -35,11 +35,24 @@ type Config struct {
 	// and takes precedence. A check that has headers or metadata does not share its call with others.
 	Headers func(ctx context.Context) map[string]string
 
-	// TLS configures TLS for all connections. If it is nil, connections use plaintext.
+	// TLS configures TLS for the connections to Addrs. If it is nil, they use plaintext.
 	TLS *tls.Config
 
 	// Insecure allows sending the key in plaintext to a non-loopback address.
 	Insecure bool
+
+	// Edge is the HOST:PORT of an edge, which is a read-only node such as a sidecar. Checks, lists of objects,
+	// subjects and permissions, searches and explanations ask it first. They turn to the cluster if the edge says
+	// so, is stale or not ready, or has not answered within a second or half of the remaining time. Its other
+	// refusals are final. A list that the edge has begun cannot continue on the cluster. All other calls go to
+	// the cluster.
+	Edge string
+
+	// EdgeKey is the key for the edge, which has a keys file of its own. The default is Key or KeyFunc.
+	EdgeKey string
+
+	// EdgeTLS configures TLS for the edge. If it is nil, that connection uses plaintext, even if TLS is set.
+	EdgeTLS *tls.Config
 
 	// Tenant is the tenant of requests that do not name one. The default is the tenant "default".
 	Tenant string
@@ -95,12 +108,13 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	hasKey := c.Key != "" || c.KeyFunc != nil
 	for _, addr := range c.Addrs {
-		host, port, err := net.SplitHostPort(addr)
-		if err != nil || port == "" {
-			return c, fmt.Errorf("config: address %q: expected HOST:PORT, for example 127.0.0.1:50051", addr)
+		if err := validateAddr(addr, hasKey && c.TLS == nil && !c.Insecure, "TLS"); err != nil {
+			return c, err
 		}
-		if hasKey && c.TLS == nil && !c.Insecure && !isLoopback(host) {
-			return c, fmt.Errorf("config: address %s: refusing to send the key without TLS to a non-loopback address; set TLS, or Insecure to allow it", addr)
+	}
+	if c.Edge != "" {
+		if err := validateAddr(c.Edge, (hasKey || c.EdgeKey != "") && c.EdgeTLS == nil && !c.Insecure, "EdgeTLS"); err != nil {
+			return c, err
 		}
 	}
 	if c.Timeout < 0 {
@@ -109,16 +123,32 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-func (c Config) dialOptions() []grpc.DialOption {
-	transport := insecure.NewCredentials()
-	if c.TLS != nil {
-		transport = credentials.NewTLS(c.TLS)
+// validateAddr checks the address of a server. tlsField names the field of Config that would protect the key.
+func validateAddr(addr string, exposesKey bool, tlsField string) error {
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || port == "" {
+		return fmt.Errorf("config: address %q: expected HOST:PORT, for example 127.0.0.1:50051", addr)
 	}
-	options := []grpc.DialOption{grpc.WithTransportCredentials(transport)}
+	if exposesKey && !isLoopback(host) {
+		return fmt.Errorf("config: address %s: refusing to send the key without TLS to a non-loopback address; set %s, or Insecure to allow it", addr, tlsField)
+	}
+	return nil
+}
+
+func (c Config) dialOptions() []grpc.DialOption {
+	options := []grpc.DialOption{transportOption(c.TLS)}
 	if c.hasCallers() {
-		options = append(options, c.callerOptions()...)
+		options = append(options, c.callerOptions("")...)
 	}
 	return append(options, c.DialOptions...)
+}
+
+// transportOption selects TLS, or plaintext if config is nil.
+func transportOption(config *tls.Config) grpc.DialOption {
+	if config == nil {
+		return grpc.WithTransportCredentials(insecure.NewCredentials())
+	}
+	return grpc.WithTransportCredentials(credentials.NewTLS(config))
 }
 
 // isLoopback reports whether host is "localhost" or a loopback IP address. It does not resolve other

@@ -10,6 +10,8 @@
 // caller's deadline if that is safe, and sends slow reads to a second server. Writes have a
 // request ID, so repeating one takes effect once.
 //
+// With Config.Edge, questions first go to a read-only node beside the program.
+//
 // Concurrent checks share calls (Config.Merge), which is several times cheaper for client and
 // server. The results are the same. Use BatchCheck only if several checks must be answered at
 // the same revision.

@@ -56,7 +56,7 @@ func (c *Client) Explain(ctx context.Context, r ExplainRequest) (Explanation, er
 			return "", err
 		}
 		request := &pb.ExplainRequest{Check: check, Remedies: r.Remedies, Audit: r.Audit}
-		reply, err := c.read(ctx, pb.PermissionService_Explain_FullMethodName, request, new(pb.ExplainResponse))
+		reply, err := c.read(ctx, c.questionPolicy(consistency), pb.PermissionService_Explain_FullMethodName, request, new(pb.ExplainResponse))
 		if err != nil {
 			return "", err
 		}

@@ -20,7 +20,7 @@ type Page struct {
 	Token string
 	// Cursor continues the list after the last batch of results that the server has sent. It is empty
 	// if the list is complete. If you stop iterating early, it can skip results that you have not seen,
-	// so use Limit to end a page.
+	// so use Limit to end a page. The cluster refuses the cursor of an edge with ReasonMalformedCursor.
 	Cursor string
 	// Time is the time against which the expiry of tuples was evaluated. ReadTuples leaves it zero.
 	Time time.Time
@@ -95,7 +95,7 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 		return errorSeq[Listed](err)
 	}
 	return list(ctx, c, listStream[pb.ListObjectsResponse, Listed]{
-		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
+		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page, isQuestion: true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListObjects(ctx, &pb.ListObjectsRequest{
 				Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: tuplepb.Subject(r.Subject),
@@ -122,7 +122,7 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 		return errorSeq[Listed](err)
 	}
 	return list(ctx, c, listStream[pb.ListSubjectsResponse, Listed]{
-		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
+		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page, isQuestion: true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
 				Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), Permission: r.Permission,
@@ -226,6 +226,7 @@ type listStream[R, T any] struct {
 	cursor      string
 	limit       int
 	page        *Page
+	isQuestion  bool // an edge answers it
 	open        func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[R], error)
 	read        func(message *R) ([]T, Page)
 }
@@ -292,6 +293,10 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 		}
 		return nil
 	}
-	err = runStream(ctx, c, l.tenant, stream, failover.Policy{})
+	var policy failover.Policy
+	if l.isQuestion {
+		policy = c.questionPolicy(consistency)
+	}
+	err = runStream(ctx, c, l.tenant, stream, policy)
 	return started, err
 }

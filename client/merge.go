@@ -7,11 +7,12 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // Merging says whether concurrent checks share BatchCheck calls. The answers and
-// errors are the same either way.
+// errors are the same either way. A Client with both Config.KeyFunc and Config.EdgeKey never merges checks.
 type Merging uint8
 
 const (
@@ -29,7 +30,8 @@ const (
 
 // merges reports whether checks are merged.
 func (c *Config) merges() bool {
-	return c.Merge == MergeAlways || (c.Merge == MergeAuto && len(c.DialOptions) == 0)
+	// Checks may share a call only if they are known to have the same key.
+	return !c.defersKey() && (c.Merge == MergeAlways || (c.Merge == MergeAuto && len(c.DialOptions) == 0))
 }
 
 // maxMergedText is the largest total size, in bytes, of the strings of a check that may be merged.
@@ -65,8 +67,15 @@ func (c *Client) checkMerged(ctx context.Context, r *CheckRequest, key batchKey,
 		defer c.batcher.callEnded(queue)
 		return c.checkUnbatched(ctx, r, key.consistency)
 	}
+	// A batch does not know the deadlines of its checks, so it may wait too long for an edge that hangs.
+	var halfTime <-chan time.Time
+	if deadline, ok := ctx.Deadline(); ok && c.edge.IsUp() && deadline.Sub(started) < 2*failover.MaxEdgeDelay {
+		halfTime = time.After(deadline.Sub(started) / 2)
+	}
 	select {
 	case <-b.done:
+	case <-halfTime:
+		return c.checkUnbatched(ctx, r, key.consistency)
 	case <-ctx.Done():
 		return Answer{}, c.finalError(ctx, errorOf("", ctx.Err()))
 	}
@@ -91,7 +100,7 @@ func (c *Client) checkUnbatched(ctx context.Context, r *CheckRequest, consistenc
 	if err != nil {
 		return Answer{}, err
 	}
-	reply, err := c.read(ctx, pb.PermissionService_Check_FullMethodName, message, new(pb.CheckResponse))
+	reply, err := c.read(ctx, c.questionPolicy(consistency), pb.PermissionService_Check_FullMethodName, message, new(pb.CheckResponse))
 	if err != nil {
 		return Answer{}, err
 	}

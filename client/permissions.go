@@ -32,7 +32,7 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 	defer cancel()
 	var out []Listed
 	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (string, error) {
-		reply, err := c.read(ctx, pb.PermissionService_ListPermissions_FullMethodName, &pb.ListPermissionsRequest{
+		reply, err := c.read(ctx, c.questionPolicy(consistency), pb.PermissionService_ListPermissions_FullMethodName, &pb.ListPermissionsRequest{
 			Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), Subject: tuplepb.Subject(r.Subject),
 			ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly, Consistency: consistency.message(),
 		}, new(pb.ListPermissionsResponse))

@@ -164,7 +164,8 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 // ReadIndex returns a consistency token that includes every write to a tenant that was acknowledged before the call, and
 // the server's time. A copy that Replicate has brought up to this token can answer at [Latest]. The key needs the same scopes.
 func (c *Client) ReadIndex(ctx context.Context, tenant string) (token string, now time.Time, err error) {
-	reply, err := c.read(ctx, pb.TupleService_ReadIndex_FullMethodName, &pb.ReadIndexRequest{Tenant: c.tenant(tenant)}, &pb.ReadIndexResponse{})
+	request := &pb.ReadIndexRequest{Tenant: c.tenant(tenant)}
+	reply, err := c.read(ctx, failover.Policy{}, pb.TupleService_ReadIndex_FullMethodName, request, &pb.ReadIndexResponse{})
 	if err != nil {
 		return "", now, err
 	}

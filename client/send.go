@@ -34,6 +34,9 @@ type unaryCall struct {
 // remaining time. The error is an *Error.
 func (c *Client) send(ctx context.Context, u *unaryCall, options ...grpc.CallOption) error {
 	policy := c.policy(failover.Policy{})
+	if c.edge != nil && isQuestion(u.method) {
+		policy.Edge = c.edge
+	}
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		policy.Timeout = c.config.Timeout
 	}
@@ -86,8 +89,8 @@ func unknownOutcome(err error, operation, fix string) *Error {
 
 // RetryingConn returns a connection for generated stubs, for methods that this package lacks. Its
 // unary calls fail over, wait while the caller is over its rate limit, and return an *Error. A call
-// may reach several servers, so use it only for methods that are safe to repeat. Streams behave as
-// with Conn.
+// may reach several servers, so use it only for methods that are safe to repeat. Those of
+// PermissionService ask Config.Edge first. Streams behave as with Conn.
 func (c *Client) RetryingConn() grpc.ClientConnInterface { return retryingConn{anyServer{c}} }
 
 type retryingConn struct{ anyServer }

@@ -18,6 +18,8 @@ import (
 type Consistency struct {
 	mode  consistencyMode
 	token string
+	// skipsEdge sends the read to the cluster, even if there is an edge.
+	skipsEdge bool
 }
 
 type consistencyMode uint8
@@ -107,7 +109,8 @@ func (c *Client) withProbe(tenant string, asked Consistency, probe, read readFun
 		case isNewest:
 			_, err = read(AtLeast(token))
 		default:
-			answered, err = probe(AtLeast(token))
+			// An edge that still has the earlier history would accept the token, and delay the report of a loss.
+			answered, err = probe(Consistency{mode: atLeast, token: token, skipsEdge: true})
 		}
 		switch reasonOf(err) {
 		case ReasonOldIncarnation, ReasonForeignToken, ReasonTokenAhead:

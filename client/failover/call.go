@@ -32,6 +32,13 @@ type Policy struct {
 	// RenewsKey says that each attempt gets a fresh key. So a Stream that has delivered messages is opened
 	// again if the server ends it because its key has expired.
 	RenewsKey bool
+
+	// Edge, if not nil, is asked at the beginning of each round. Timeout or a deadline of the context must be set.
+	Edge *Edge
+
+	// IsMerged marks a batch of the checks of several callers. It fails if the edge says to ask the cluster,
+	// because the edge may be able to answer most of the checks one by one.
+	IsMerged bool
 }
 
 // A Call chooses the servers for the attempts of one request or stream. It works in rounds. Each round
@@ -49,6 +56,7 @@ type Call struct {
 	// deadline is when Policy.Timeout expires. It is zero if there is no timeout.
 	deadline time.Time
 	stopped  bool
+	edge     edgeTurn
 
 	// bestErr is the most informative error since the call last made progress. bestErrServer returned it.
 	bestErr       error
@@ -79,7 +87,7 @@ func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) 
 		return nil, status.FromContextError(err).Err()
 	}
 	for {
-		s := c.Next()
+		s := c.choose(ctx)
 		c.tried.add(s)
 		s, err := attempt(s)
 		if err == nil {
@@ -88,6 +96,9 @@ func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) 
 		}
 		if c.stopped {
 			return s, err
+		}
+		if s.IsEdge() && ctx.Err() == nil && c.leaveEdge(ctx, s, err) {
+			continue
 		}
 		if IsRateLimit(err) {
 			c.bestErr, c.bestErrServer = err, s
@@ -156,8 +167,15 @@ func (c *Call) waitForRateLimit(ctx context.Context, s *Server, delay time.Durat
 	if c.policy.FailFast || jitter <= 0 {
 		return false
 	}
-	c.first = s.Index
+	c.prefer(s)
 	return c.pause(ctx, delay+rand.N(jitter))
+}
+
+// prefer makes s the first server of the Pool to try.
+func (c *Call) prefer(s *Server) {
+	if !s.IsEdge() {
+		c.first = s.Index
+	}
 }
 
 // pause waits for d, and begins a new round. It returns false if the call has ended in the meantime.
@@ -171,7 +189,7 @@ func (c *Call) pause(ctx context.Context, d time.Duration) bool {
 	case <-c.pool.closed.Done():
 		return false
 	}
-	c.tried, c.leaderless = 0, 0
+	c.tried, c.leaderless, c.edge.isOver = 0, 0, false
 	c.backoff = min(2*c.backoff, maxBackoff)
 	if c.policy.Endless {
 		c.restartTimeout()
@@ -203,7 +221,7 @@ func (c *Call) Stop() { c.stopped = true }
 // round in which s counts as tried. FailFast no longer applies afterwards.
 func (c *Call) Progressed(s *Server) {
 	c.policy.FailFast = false
-	c.first = s.Index
+	c.prefer(s)
 	c.tried = 0
 	c.backoff = minBackoff
 	c.bestErr = nil
@@ -215,9 +233,8 @@ func (c *Call) Progressed(s *Server) {
 // another server that is at least as healthy, the attempt gets half of the remaining time, in case s
 // hangs. Otherwise it gets all of it. Either Policy.Timeout or a deadline on ctx must be set.
 func (c *Call) AttemptTimeout(ctx context.Context, s *Server) time.Duration {
-	deadline := c.deadline
-	if d, ok := ctx.Deadline(); ok && (deadline.IsZero() || d.Before(deadline)) {
-		deadline = d
+	if s.IsEdge() {
+		return c.edgeTimeout(ctx)
 	}
 	var skip serverSet
 	if c.policy.FailFast {
@@ -225,7 +242,16 @@ func (c *Call) AttemptTimeout(ctx context.Context, s *Server) time.Duration {
 	}
 	skip.add(s)
 	if other := c.pool.pick(0, skip); other != nil && other.rank() >= s.rank() {
-		return time.Until(deadline) / 2
+		return c.remaining(ctx) / 2
+	}
+	return c.remaining(ctx)
+}
+
+// remaining returns the time until Policy.Timeout expires or ctx ends.
+func (c *Call) remaining(ctx context.Context) time.Duration {
+	deadline := c.deadline
+	if d, ok := ctx.Deadline(); ok && (deadline.IsZero() || d.Before(deadline)) {
+		deadline = d
 	}
 	return time.Until(deadline)
 }

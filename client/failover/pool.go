@@ -65,6 +65,8 @@ type Pool struct {
 // A serverSet is a bit set of servers, indexed by Server.Index.
 type serverSet uint64
 
+const allServers = ^serverSet(0)
+
 func (set serverSet) has(s *Server) bool { return set&(1<<s.Index) != 0 }
 func (set *serverSet) add(s *Server)     { *set |= 1 << s.Index }
 
@@ -153,7 +155,7 @@ func (p *Pool) pick(first int, skip serverSet) (best *Server) {
 
 // MarkDown makes calls prefer other servers until a probe of s succeeds.
 func (p *Pool) MarkDown(s *Server) {
-	if !p.monitor || len(p.Servers) == 1 || !s.down.CompareAndSwap(false, true) {
+	if !p.monitor || len(p.Servers) == 1 || s.IsEdge() || !s.down.CompareAndSwap(false, true) {
 		return
 	}
 	p.mu.Lock()

@@ -40,6 +40,10 @@ type Stream[R any] struct {
 	// IdleTimeout is the maximum time between two messages, after which another server is tried.
 	IdleTimeout time.Duration
 
+	// StartsOver says that Open begins at the first message each time. Such a stream can move between
+	// an edge and the cluster.
+	StartsOver bool
+
 	// OnError, if not nil, is called after each failed attempt. received says whether that attempt
 	// delivered at least one message.
 	OnError func(s *Server, err error, received bool)
@@ -63,9 +67,14 @@ func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
 		if received {
 			c.Progressed(s)
 			extended = false
+			if !st.StartsOver {
+				c.stayWith(s)
+			}
 		}
 		switch {
 		case err != errNoResponse || c.policy.SplitTimeout: //nolint:errorlint // a wrapped timeout belongs to another call
+		case s.IsEdge() && !received:
+			// The edge has left time for the cluster.
 		case !extended && c.Next() != nil:
 			// The first hanging server has used up the whole timeout. Give the other servers as much, once.
 			c.restartTimeout()
@@ -91,7 +100,7 @@ func (c *Call) AfterProgress(err error) error {
 func (st *Stream[R]) attempt(ctx context.Context, c *Call, s *Server) (received bool, err error) {
 	w := NewWatchdog(ctx)
 	defer w.Close()
-	if c.policy.SplitTimeout {
+	if c.policy.SplitTimeout || s.IsEdge() {
 		w.Start(c.AttemptTimeout(ctx, s))
 	} else {
 		w.Start(st.IdleTimeout)

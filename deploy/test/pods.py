@@ -55,6 +55,12 @@ def check_values():
                   "syncs.a.keySecret=k", "syncs.a.keySecret=k,syncs.a.databaseSecret=d,syncs.a.replica=1",
                   "replicas=8", "database.keep={a}", "extraArgs={--database=postgres://}"]:
         assert not succeeds("helm", "template", CHART, "--set", wrong), wrong
+    edge = "edges.a.tenants={t},edges.a.keySecret=k"
+    for wrong in ["edges.a.tenants=null", "edges.a.tenant=t", "edges.a.permissions={view}", "edges.a.follow={a:1}", "tls.existingSecret=t",
+                  "tls.existingSecret=t,edges.a.tlsSecret=t", "edges.a.tlsSecret=e,edges.a.extraNames={y}"]:
+        assert not succeeds("helm", "template", CHART, "--set", edge, "--set", wrong), wrong
+    edges = render("edges", "--set", edge + ",monitoring.enabled=true")
+    assert "kind: PodMonitor" in edges and f"- pemba-edge-a.{DOMAIN}" in edges and "usages: [digital signature, server auth]" in edges, edges
     database = ["helm", "template", CHART, "--set", "database.existingSecret=d,replicas=2,monitoring.enabled=true"]
     for wrong in ["nonvoters=1", "backup.to=s3://b/p", "restore.from=s3://b/p", "storage.size=1Ti", "storage.className=fast", "database.keep={a*b}"]:
         assert not succeeds(*database, "--set", wrong), wrong
@@ -80,7 +86,10 @@ def check_all_features():
               "store.id=01J0000000000000000000SH0P", "store.existingConfigMap=model",
               "extraEnv[0].name=A", "extraVolumes[0].name=x", "extraVolumes[0].configMap.name=x", "extraVolumeMounts[0].name=x", "extraVolumeMounts[0].mountPath=/x",
               "syncs.a.name=A_1", "syncs.a.databaseSecret=d", "syncs.a.keySecret=k", "syncs.a.tenant=t", "syncs.a.replicas=1", "syncs.a.extraArgs={--max-delete=5000}",
-              "syncs.a.resources.limits.memory=2Gi", "syncs.b.databaseSecret=d", "syncs.b.keySecret=k"]
+              "syncs.a.resources.limits.memory=2Gi", "syncs.b.databaseSecret=d", "syncs.b.keySecret=k",
+              "edges.a.tenants={t,u}", "edges.a.keySecret=k", "edges.a.tlsSecret=e", "edges.a.permissions={document#view}", "edges.a.replicas=3",
+              "edges.a.keysSecret=l", "edges.a.follow={a:1,b:1}", "edges.a.caSecret=c", "edges.a.extraArgs={--max-staleness=5m}",
+              "edges.a.service.type=LoadBalancer", "edges.a.service.annotations.a=b", "edges.a.resources.limits.memory=2Gi"]
     manifests = run("helm", "template", "all", CHART, "-n", "features", "--set", ",".join(values))
     run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f", "-", stdin=manifests)
 
@@ -105,7 +114,8 @@ def check_as_dependency():
               "pemba": {"enabled": True, "nonvoters": 1, "tls": {"existingSecret": "t"}, "keys": {"lines": ["k"]},
                         "image": {"repository": "images.example.com/team/pemba", "tag": "v1", "pullSecrets": ["a"]},
                         "commonLabels": {"team": "authz"}, "commonAnnotations": {"owner": "ann"}, "affinity": {"podAntiAffinity": {required: [apart]}},
-                        "syncs": {"a": {"databaseSecret": "d", "keySecret": "k", **extras}}, **extras}}
+                        "syncs": {"a": {"databaseSecret": "d", "keySecret": "k", **extras}},
+                        "edges": {"a": {"tenants": ["t"], "keySecret": "k", "tlsSecret": "e", **extras}}, **extras}}
     template = ["helm", "template", "shop", platform, "-n", "features", "-f", "-"]
     # The objects of operators cannot be validated here.
     for text in run(*template, "--set", "pemba.monitoring.enabled=true,pemba.tls.existingSecret=", stdin=json.dumps(values)).split("\n---\n"):
@@ -113,7 +123,7 @@ def check_as_dependency():
     manifests = run(*template, stdin=json.dumps(values))
     objects = json.loads(run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-o", "json", "-f", "-", stdin=manifests))
     pods = {item["metadata"]["name"]: item["spec"]["template"] for item in objects["items"] if item["kind"] in ["StatefulSet", "Deployment"]}
-    assert sorted(pods) == ["shop-pemba", "shop-pemba-nonvoter", "shop-pemba-sync-a"], sorted(pods)
+    assert sorted(pods) == ["shop-pemba", "shop-pemba-edge-a", "shop-pemba-nonvoter", "shop-pemba-sync-a"], sorted(pods)
     for name, pod in pods.items():
         spec = pod["spec"]
         main, collector = spec["containers"]
@@ -135,6 +145,11 @@ def create_secrets():
     run("pemba", "key", "create", "ops", "--may", "all", "--keys-file", "keys.txt", "--out", "ops.key")
     run("pemba", "key", "create", "shop", "--may", "read,write", "--keys-file", "keys.txt", "--out", "shop.key")
     kubectl("create", "secret", "generic", "shop-key", "--from-file=key=shop.key")
+    # The commands for edges need the authority and the keys file of the commands above.
+    (WORK / "values.yaml").touch()
+    run("sh", "-ec", re.search(r"(?s)### Edges.*?```sh\n(.*?)helm upgrade", page)[1])
+    run("sh", "-ec", re.search(r"(?s)### Edges.*?```sh\n.*?```sh\n(.*?)```", page)[1])
+    kubectl("delete", "secret", "pemba-keys")
     (WORK / "master.key").write_text(run("pemba", "iam", "master-key"))
     kubectl("create", "secret", "generic", "pemba-iam", "--from-file=master.key")
     (WORK / "backups").mkdir()
@@ -180,8 +195,8 @@ def dns_names(pod):
                 yield f"{pod['spec']['hostname']}.{name}.{DOMAIN}"
 
 
-def start_pod(machine, pod):
-    spec, container, volumes = pod["spec"], pod["spec"]["containers"][0], {}
+def start_pod(machine, pod, kind="containers"):
+    spec, container, volumes = pod["spec"], pod["spec"][kind][0], {}
     paths = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
     for volume in spec["volumes"]:
         if "configMap" in volume:
@@ -199,10 +214,10 @@ def start_pod(machine, pod):
                 (directory / name).write_bytes(base64.b64decode(data))
                 os.chown(directory / name, 0, spec["securityContext"]["fsGroup"])
                 os.chmod(directory / name, volume["secret"]["defaultMode"])
-        elif volume["name"] != "data":
+        elif "persistentVolumeClaim" in volume and volume["name"] != "data":
             volumes[paths[volume["name"]]] = WORK / volume["persistentVolumeClaim"]["claimName"]
     args = [arg.replace("$(POD_NAME)", machine.name) for arg in container["args"]]
-    machine.start("{runAsUser}:{runAsGroup}".format(**spec["securityContext"]), IMAGE["Env"], IMAGE["Entrypoint"] + args, volumes)
+    machine.start("{runAsUser}:{runAsGroup}".format(**spec["securityContext"] | container["securityContext"]), IMAGE["Env"], IMAGE["Entrypoint"] + args, volumes)
 
 
 def answers_probes(machine, pod):
@@ -246,6 +261,49 @@ def check_sync(pemba):
     print("chart: two followers are ready, and one takes over from the other", flush=True)
 
 
+def check_edges(pemba, while_down):
+    """Adds edges to the release, and starts the example of a sidecar. while_down runs a function while all nodes are stopped."""
+    shop = {"tenants": ["default"], "keySecret": "edge-key", "tlsSecret": "edge-tls", "replicas": 1, "extraArgs": ["--max-staleness=1h"]}
+    pod, = [pod for pod in install(5, nonvoters=1, edges={"shop": shop}) if "-edge-" in pod["metadata"]["name"]]
+    assert list(dns_names(pod)) == [f"pemba-edge-shop.{DOMAIN}"], list(dns_names(pod))
+    edge = Machine("edge", dns_names(pod))
+    (edge.root / "data").chmod(0o555)
+    start_pod(edge, pod)
+    assert os.listdir(WORK / "edge-ca") == ["ca.crt"], "an edge has the private key of the nodes"
+    wait_for("the probes of the edge", lambda: answers_probes(edge, pod))
+    check_tls_clients(f"pemba-edge-shop.{DOMAIN}", "ca.crt", "ops.key")
+
+    guide = (REPOSITORY / "docs/guides/edge.md").read_text()
+    run("sh", "-ec", re.search(r"(?m)^kubectl .* create secret generic shop-edge .*", guide)[0].replace("-n shop", "-n authz"))
+    kubectl("apply", "--validate=strict", "--warnings-as-errors", "-f", REPOSITORY / "deploy/kubernetes/sidecar.yaml")
+    application = wait_for("the application's pod", lambda: get("pods", "-l", "app.kubernetes.io/name=shop")["items"])[0]
+    container = application["spec"]["initContainers"][0]
+    assert container["restartPolicy"] == "Always" and not {"readinessProbe", "startupProbe"} & container.keys(), container
+    sidecar = Machine("sidecar", [])
+    start_pod(sidecar, application, "initContainers")
+    sidecar.wait_until_ready()
+    url = application["spec"]["containers"][0]["env"][0]["value"]
+    token = pemba("tuple", "write", "document:readme#viewer@user:zoe").strip()
+    run("ip", "netns", "exec", "sidecar", "pemba", "check", "document:readme", "view", "user:zoe", "--addr", url.removeprefix("http://"),
+        "--at-least", token)
+    assert not succeeds("curl", "--noproxy", "*", f"http://{sidecar.ip}:50051/healthz"), "other pods reach the sidecar"
+
+    def ask():
+        run("pemba", "check", "document:welcome", "view", "user:ben", "--addr", f"pemba-edge-shop.{DOMAIN}:50051", "--tls-ca", "ca.crt", "--key-file", "ops.key")
+        # A sidecar that ended without the cluster would keep the application's pod from becoming ready.
+        sidecar.stop()
+        start_pod(sidecar, application, "initContainers")
+        liveness = f"http://{sidecar.ip}:{container['ports'][0]['containerPort']}{container['livenessProbe']['httpGet']['path']}"
+        wait_for("the liveness probe of the sidecar", lambda: succeeds("curl", "--noproxy", "*", "-f", liveness))
+
+    while_down(ask)
+    sidecar.wait_until_ready()
+    for machine in [edge, sidecar]:
+        machine.stop()
+    kubectl("delete", "deployment", "shop", "--cascade=foreground")
+    print("chart: an edge answers while the cluster is down, and a sidecar starts then and answers later", flush=True)
+
+
 def check_chart():
     def pemba(*args):
         addresses = ",".join(f"pemba-{i}.pemba-voters.{DOMAIN}:50051" for i in range(3))
@@ -257,6 +315,12 @@ def check_chart():
         for pod in pods:
             machines[pod["metadata"]["name"]].wait_until_ready()
 
+    def while_down(function):
+        for machine in machines.values():
+            machine.stop()
+        function()
+        start_all(pods)
+
     pods = install(4, nonvoters=1)
     machines = {pod["metadata"]["name"]: Machine(pod["metadata"]["name"], dns_names(pod)) for pod in pods}
     start_all(pods)
@@ -266,6 +330,7 @@ def check_chart():
         check_tls_clients(f"{host}.{DOMAIN}", "ca.crt", "ops.key")
     print("chart: three voters and a nonvoter answer curl, Python and Node.js", flush=True)
 
+    check_edges(pemba, while_down)
     check_sync(pemba)
 
     machines["pemba-0"].stop()

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pemba-authz/pemba/client"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -28,6 +29,8 @@ import (
 type goDriver struct {
 	ctx    context.Context
 	client *client.Client
+	// edgeAddr and edgeKey are for the next client.
+	edgeAddr, edgeKey string
 }
 
 func runGoDriver(ctx context.Context, in io.ReadCloser, out io.WriteCloser) {
@@ -37,7 +40,7 @@ func runGoDriver(ctx context.Context, in io.ReadCloser, out io.WriteCloser) {
 	commands := map[string]func([]string) (string, error){
 		"connect": d.connect, "check": d.check, "checks": d.checks, "batch": d.batch, "explain": d.explain, "write": d.write, "purge": d.purge,
 		"objects": d.objects, "subjects": d.subjects, "read": d.read, "search": d.search, "watch": d.watch,
-		"tagged": d.tagged, "traced": d.traced, "empty": d.empty, "many": d.many,
+		"tagged": d.tagged, "traced": d.traced, "empty": d.empty, "many": d.many, "edge": d.edge, "expand": d.expand,
 	}
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		words := strings.Fields(lines.Text())
@@ -67,6 +70,7 @@ func number(text string) int            { return harness.Must(strconv.Atoi(text)
 func (d *goDriver) connect(args []string) (string, error) {
 	config := client.Config{
 		Tenant: args[0], Timeout: time.Duration(number(args[1])) * time.Second, Key: strings.Trim(args[2], "-"), Addrs: args[3:], ReadYourWrites: true,
+		Edge: d.edgeAddr, EdgeKey: d.edgeKey,
 	}
 	config.Headers = func(ctx context.Context) map[string]string {
 		headers, _ := ctx.Value(headersKey{}).(map[string]string)
@@ -88,6 +92,20 @@ func (d *goDriver) connect(args []string) (string, error) {
 	}
 	d.client = c
 	return "ok", nil
+}
+
+// edge ADDR KEY sets the edge of the clients that connect creates from now on, and the key for it. "-" means none.
+func (d *goDriver) edge(args []string) (string, error) {
+	d.edgeAddr, d.edgeKey = strings.Trim(args[0], "-"), strings.Trim(args[1], "-")
+	return "ok", nil
+}
+
+// expand DOCUMENT expands view through the client's general call.
+func (d *goDriver) expand(args []string) (string, error) {
+	tenant, _ := d.client.Effective("", client.Any())
+	request := &pb.ExpandRequest{Tenant: tenant, Object: &pb.Object{Type: "document", Id: args[0]}, Permission: "view"}
+	_, err := pb.NewPermissionServiceClient(d.client.RetryingConn()).Expand(d.ctx, request)
+	return "ok", err
 }
 
 // check DOCUMENT PERMISSION USER [HOUR] answers with the decision, and with whether it counts as allowed.

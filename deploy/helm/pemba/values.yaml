@@ -111,6 +111,41 @@ syncs: {}
 #      requests: {cpu: 200m, memory: 256Mi}
 #      limits: {memory: 1Gi}
 
+# A Deployment of edges with a Service, NAME-edge-KEY, for each entry; see docs/guides/edge.md. Its pods share the same
+# values with the nodes as those of syncs do.
+edges: {}
+#  shop:
+#    # The tenants to copy. Required.
+#    tenants: [shop]
+#    # A Secret with a key of the cluster that has the scopes read and watch, as key. Required.
+#    keySecret: shop-edge-key
+#    # Copies only what these permissions need, such as document#view. Empty: everything.
+#    permissions: []
+#    replicas: 2
+#    # A Secret with the keys.txt for the edges' own callers. Default: that of the nodes.
+#    keysSecret: ""
+#    # A Secret with tls.crt and tls.key for the name of the Service, and not those of the nodes. Without it, cert-manager
+#    # issues the certificate, also for extraNames. Required with tls.existingSecret.
+#    tlsSecret: ""
+#    extraNames: []
+#    # To follow a cluster elsewhere: its addresses, and a Secret with its ca.crt. Default: the nodes of this release.
+#    follow: []
+#    caSecret: ""
+#    # More arguments, such as --max-staleness=5m.
+#    extraArgs: []
+#    # Default: the nodes' affinity.
+#    affinity: {}
+#    # Like the values of these names below, which apply only to the nodes.
+#    extraEnv: []
+#    extraVolumes: []
+#    extraVolumeMounts: []
+#    extraContainers: []
+#    extraInitContainers: []
+#    service: {type: ClusterIP, annotations: {}}
+#    resources:
+#      requests: {cpu: 500m, memory: 1Gi}
+#      limits: {memory: 1Gi}
+
 # Addresses or networks of the proxies that append to X-Forwarded-For, such as an ingress controller. Every pod in
 # these networks can claim any address, so narrow them, or let networkPolicy.clients admit only the proxies.
 trustedProxies: []
@@ -165,14 +200,14 @@ service:
 # Only the nodes reach the node port.
 networkPolicy:
   enabled: true
-  # Who else reaches the client port, as in "from" of a NetworkPolicy. Empty: everybody.
+  # Who else reaches the client port of the nodes and of the edges, as in "from" of a NetworkPolicy. Empty: everybody.
   clients: []
   # Who reaches the admin port. Empty: only the kubelet, and the chart's hook.
   monitoring:
     - namespaceSelector:
         matchLabels: {kubernetes.io/metadata.name: monitoring}
 
-# A ServiceMonitor (with a database: a PodMonitor), a PodMonitor for each sync, and a PrometheusRule, for the Prometheus Operator.
+# A ServiceMonitor (with a database: a PodMonitor), a PodMonitor for each entry of syncs and edges, and a PrometheusRule, for the Prometheus Operator.
 monitoring:
   enabled: false
   alerts: true

@@ -48,6 +48,9 @@ class AsyncClient:
         urls: The nodes of one cluster, such as "https://10.0.0.1:50051". The client uses one of them until it fails.
         key: The client's key, as printed by "pemba key create", or a function that returns it for each attempt. That of an AsyncClient may be
             asynchronous. Nothing can interrupt a function that blocks, so it needs a timeout of its own.
+        edge: The URL of an edge, which is a read-only node such as a sidecar. The methods of PermissionService ask it first. They turn to the
+            cluster if the edge says so, is stale or not ready, or does not answer in time. Its other refusals are final. See docs/guides/edge.md.
+        edge_key: The key for the edge, which has a keys file of its own. The default is key.
         headers: Returns further headers for each call, such as traceparent. It runs in the caller's context. A call's own headers win.
         tls: The authorities to trust and the certificate to present. By default, the client trusts those of the system.
         insecure: Allows sending the key without TLS to another machine.
@@ -63,10 +66,11 @@ class AsyncClient:
     def __init__(
         self, urls: Sequence[str], *, key: Key = None, tls: ssl.SSLContext | None = None, insecure: bool = False, tenant: str = "default",
         headers: Callable[[], Headers | None] | None = None, timeout: float = UNSET, read_your_writes: bool = False,
+        edge: str | None = None, edge_key: str | None = None,
     ) -> None:
         if headers is not None and not callable(headers):
             raise TypeError("the headers of a client must be a function that returns them")
-        self._transport = Transport(self._io, urls, key, tls, insecure)
+        self._transport = Transport(self._io, urls, key, tls, insecure, edge, edge_key)
         self._tokens = WriteTokens() if read_your_writes else None
         self._tenant = _validate_tenant(tenant)
         self._headers = headers
@@ -485,6 +489,8 @@ class AsyncClient:
         unconfirmed = 0
         while self._tokens and (tokens := self._tokens.of(call.tenant)):
             token, *newer = tokens[unconfirmed:] or tokens[-1:]
+            # An edge that still has an older history would accept its token, and delay the report of a loss.
+            call.skips_edge = bool(newer)
             try:
                 result = await run_at(AtLeast(token))
             except PembaError as error:
@@ -501,6 +507,7 @@ class AsyncClient:
                 if isinstance(result, _Begun):
                     await result.rest.aclose()
             without_token = "latest"
+        call.skips_edge = False
         return await run_at(without_token)
 
     async def _list(self, call: Call, fields: Message, consistency: Consistency | None, contextual: Iterable[Tuple]) -> AsyncGenerator[Any, None]:

@@ -62,6 +62,14 @@ def may_have_applied(error: PembaError) -> bool:
     return error.code in ("deadline_exceeded", "canceled", "internal")
 
 
+def is_for_cluster(error: PembaError) -> bool:
+    """Reports whether only the cluster can answer a question that an edge has refused.
+
+    An edge cannot read the cursors of nodes, and it refuses a valid token if it has not noticed a restore yet.
+    """
+    return error.reason in ("ASK_CLUSTER", "MALFORMED_CURSOR", "OTHER_TENANT") or error.reason in LOST_REASONS
+
+
 def is_conclusive(error: PembaError) -> bool:
     """Reports whether a node has looked up the request ID before it failed, so that no earlier attempt has taken effect."""
     return error.code == "already_exists" or error.reason == "PRECONDITION_FAILED"

@@ -1,4 +1,4 @@
-"""HTTP requests to the nodes of a cluster, with failover."""
+"""HTTP requests to the nodes of a cluster and to an edge, with failover."""
 
 import inspect
 import ipaddress
@@ -15,7 +15,8 @@ from typing import Any, Literal
 from urllib.parse import urlsplit
 
 from ._codec import Message
-from ._errors import PembaError, failure_error, may_have_applied, response_error
+from ._edge import EDGE_WAIT, Edge
+from ._errors import PembaError, failure_error, is_for_cluster, may_have_applied, response_error
 from ._io import IO, Attempt, Node, Response
 from ._proxy import proxy_for
 
@@ -25,9 +26,11 @@ _MIN_BACKOFF, _MAX_BACKOFF = 0.02, 1.0
 # The error of an HTTP library would quote a key with other characters.
 _KEY = re.compile(r"[ -~]*[!-~]")
 
+# Begins the names of the methods that an edge answers.
+_QUESTIONS = "pemba.v1.PermissionService/"
+
 Repeat = Literal["until_timeout", "once", "forever"]
 Key = str | Callable[[], str | Awaitable[str]] | None
-
 
 
 @dataclass
@@ -42,6 +45,8 @@ class Call:
     headers: dict[str, str]
     # "once" makes no further attempt after one that may have taken effect. "forever" applies the timeout only to each attempt.
     repeat: Repeat = "until_timeout"
+    # Sends a question to the cluster, even if there is an edge.
+    skips_edge: bool = False
     # The transport sets this once an attempt may have taken effect.
     may_have_applied: bool = False
     deadline: float = field(init=False)
@@ -54,12 +59,16 @@ class Call:
 
 
 class Transport:
-    def __init__(self, io: type[IO], urls: Sequence[str], key: Key, tls: ssl.SSLContext | None, insecure: bool) -> None:
+    def __init__(
+        self, io: type[IO], urls: Sequence[str], key: Key, tls: ssl.SSLContext | None, insecure: bool, edge: str | None, edge_key: str | None,
+    ) -> None:
         if isinstance(urls, str) or not urls:
             raise ValueError('urls must be a list such as ["http://127.0.0.1:50051"]')
         if key and not callable(key) and not _KEY.fullmatch(key):
             raise ValueError("the key has a line break or another invalid character")
-        self.nodes = [_parse_node(url, has_secret=(callable(key) or bool(key)) and insecure is not True, has_tls=tls is not None) for url in urls]
+        has_key = callable(key) or bool(key)
+        self.nodes = [_parse_node(url, has_secret=has_key and insecure is not True, has_tls=tls is not None) for url in urls]
+        self.edge = _parse_edge(edge, edge_key, has_secret=(has_key or bool(edge_key)) and insecure is not True) if edge else None
         # The index of the node that calls try first. It changes when that node fails.
         self.preferred = random.randrange(len(urls))
         self.io = io(tls)
@@ -112,7 +121,9 @@ class Transport:
             # An event loop that was stopped has not yet noticed the connections that a node has closed meanwhile.
             await self.io.sleep(0)
         headers = {**call.headers, "content-type": "application/json", "accept": accept, "accept-encoding": "identity"}
-        if key := await self._ask_for_key(self.key, call) if callable(self.key) else self.key:
+        edge = await rounds.choose()
+        source = edge and edge.key or self.key
+        if key := await self._ask_for_key(source, call) if callable(source) else source:
             headers["authorization"] = f"Bearer {key}"
         # Proxies route by this header. The node explains a name that does not fit into it.
         if re.fullmatch(r"[!-~]{1,256}", call.tenant):
@@ -143,7 +154,17 @@ class Transport:
         return response
 
 
-def _parse_node(text: str, *, has_secret: bool, has_tls: bool) -> Node:
+def _parse_edge(text: str, key: str | None, *, has_secret: bool) -> Edge:
+    if not isinstance(text, str):
+        raise TypeError('edge must be one URL, such as "http://127.0.0.1:50051"')
+    if key and not (isinstance(key, str) and _KEY.fullmatch(key)):
+        raise ValueError("edge_key must be a string without a line break or another invalid character")
+    # A sidecar needs no TLS even if the cluster does, and a proxy on another machine cannot reach it.
+    is_sidecar = _is_loopback(urlsplit(text).hostname or "")
+    return Edge(_parse_node(text, has_secret=has_secret, has_tls=False, is_direct=is_sidecar), key or None)
+
+
+def _parse_node(text: str, *, has_secret: bool, has_tls: bool, is_direct: bool = False) -> Node:
     url = urlsplit(text)
     if url.scheme not in ("http", "https") or not url.hostname or url.port == 0 or re.search(r"[@?#\\\x00- ]", text):
         raise ValueError("each URL must look like https://pemba.example.com:50051")
@@ -152,7 +173,7 @@ def _parse_node(text: str, *, has_secret: bool, has_tls: bool) -> Node:
     if url.scheme == "http" and has_secret and not _is_loopback(url.hostname):
         raise ValueError(f"refusing to send the key without TLS to {url.hostname}; use https, or set insecure to allow it")
     # Without TLS, the key must stay on this machine, and a proxy may be on another.
-    return Node(url.geturl().rstrip("/"), None if url.scheme == "http" and has_secret else proxy_for(url))
+    return Node(url.geturl().rstrip("/"), None if is_direct or url.scheme == "http" and has_secret else proxy_for(url))
 
 
 def _is_loopback(host: str) -> bool:
@@ -163,18 +184,32 @@ def _is_loopback(host: str) -> bool:
 
 
 class _Rounds:
-    """Chooses the nodes for the attempts of a call. Each round tries every node once, and the pauses between rounds grow."""
+    """Chooses the nodes for the attempts of a call. Each round tries every node once, and the pauses between rounds grow.
+
+    The rounds of a question begin with the edge, so a call that waits for the cluster also notices that the edge is back.
+    """
 
     def __init__(self, transport: Transport, call: Call) -> None:
         self.call = call
         self._transport = transport
         self._index = transport.preferred
+        # It is None if the call does not ask the edge, or no longer does.
+        self._edge = transport.edge if call.method.startswith(_QUESTIONS) and not call.skips_edge else None
+        # Says who gets the next attempt. "only the edge" follows a part of a list, because nodes refuse the cursors of an edge.
+        self._turn: Literal["edge", "only the edge", "cluster"] = "edge" if self._edge else "cluster"
+        self._edge_wait = EDGE_WAIT
+        # Whether the edge has told the caller to wait. A late attempt must not time out early then, and pass the load on to the cluster.
+        self._has_edge_refused = False
         self._forget_failures()
 
     def restart(self) -> None:
-        """Restarts the timeout, because the call has made progress."""
+        """Restarts the timeout, because a stream has made progress. The stream stays with the edge, or with the cluster."""
         self.call.restart()
         self._forget_failures()
+        if self._turn == "cluster":
+            self._edge = None
+        else:
+            self._turn = "only the edge"
 
     def _forget_failures(self) -> None:
         self._failures = 0
@@ -182,16 +217,26 @@ class _Rounds:
         # The last error with a reason, which says more than a failed connection does.
         self._refusal: PembaError | None = None
 
+    async def choose(self) -> Edge | None:
+        """Returns the edge if it gets the next attempt."""
+        if self._turn == "edge" and self._edge and self._edge.is_down:
+            await self._edge.probe(self._transport.io, self.call.deadline)
+            if self._edge.is_down:
+                self._turn = "cluster"
+        return None if self._turn == "cluster" else self._edge
+
     @property
     def node(self) -> Node:
-        return self._transport.nodes[self._index]
+        return self._edge.node if self._edge and self._turn != "cluster" else self._transport.nodes[self._index]
 
     def attempt_deadline(self) -> float:
         """A node may hang, so an attempt leaves half of the remaining time to the other nodes."""
         now = time.monotonic()
         if self.call.repeat == "forever":
             return now + self.call.timeout
-        if self.call.repeat == "once" or len(self._transport.nodes) == 1:
+        if self._turn == "edge" and not self._has_edge_refused:
+            return min((now + self.call.deadline) / 2, now + self._edge_wait)
+        if self.call.repeat == "once" or self._turn != "cluster" or len(self._transport.nodes) == 1:
             return self.call.deadline
         return (now + self.call.deadline) / 2
 
@@ -199,6 +244,8 @@ class _Rounds:
         """Waits until the next attempt may begin. It raises a PembaError if there must be none."""
         transport, call = self._transport, self.call
         error = self._explain(cause)
+        if self._turn == "edge" and await self._leave_edge(error):
+            return
         has_begun = attempt.is_accepted or attempt.is_sent and may_have_applied(error)
         call.may_have_applied |= has_begun
         is_final = attempt.has_delivered and not resumes or call.repeat == "once" and has_begun
@@ -208,20 +255,44 @@ class _Rounds:
         needs_new_key = attempt.has_delivered and error.code == "unauthenticated" and callable(transport.key)
         if not error.is_temporary and not needs_new_key:
             raise error
-        failed = self._index
-        self._index = (failed + 1) % len(transport.nodes)
-        if transport.preferred == failed:
-            transport.preferred = self._index
+        ends_round = self._turn != "cluster" or self._skip_node()
         if is_final:
             raise error
 
         if error.reason:
             self._refusal = error
-        self._failures += 1
-        pause = self._next_backoff() if self._failures % len(transport.nodes) == 0 else 0.0
+        pause = self._next_backoff() if ends_round else 0.0
         if call.deadline - time.monotonic() <= pause + _MIN_BACKOFF:
             raise self._refusal or error
         await transport.io.sleep(pause)
+
+    def _skip_node(self) -> bool:
+        """Moves on from a node that has failed, and reports whether that ends the round."""
+        transport, failed = self._transport, self._index
+        self._index = (failed + 1) % len(transport.nodes)
+        if transport.preferred == failed:
+            transport.preferred = self._index
+        self._failures += 1
+        ends_round = self._failures % len(transport.nodes) == 0
+        if ends_round and self._edge:
+            self._turn = "edge"
+        return ends_round
+
+    async def _leave_edge(self, error: PembaError) -> bool:
+        """Reports whether the call turns to the cluster. Otherwise the error counts as it would with the edge as the only node."""
+        # If the call returns to the edge, the cluster has failed too, so an expensive question gets more time.
+        self._edge_wait = math.inf
+        if is_for_cluster(error):
+            self._edge = None
+        elif not error.is_temporary or error.code == "resource_exhausted":
+            self._has_edge_refused = True
+            return False
+        elif error.reason:
+            self._refusal = error
+        elif self._edge:
+            await self._edge.probe(self._transport.io, self.call.deadline)
+        self._turn = "cluster"
+        return True
 
     async def _await_rate_limit(self, error: PembaError) -> None:
         """Waits to ask the same node again, which has not begun the call."""

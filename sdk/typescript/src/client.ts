@@ -34,6 +34,13 @@ export interface Config {
   readonly urls: readonly string[];
   /** The client's key, as printed by "pemba key create". A function is called for each attempt, so it should cache a token that is expensive to get. */
   readonly key?: Key;
+  /**
+   * The URL of an edge, which is a read-only node such as a sidecar. The methods of PermissionService ask it first. They turn to the
+   * cluster if the edge says so, is stale or not ready, or does not answer in time. Its other refusals are final. See docs/guides/edge.md.
+   */
+  readonly edge?: string | undefined;
+  /** The key for the edge, which has a keys file of its own. The default is "key". */
+  readonly edgeKey?: string | undefined;
   /** Returns further headers, such as traceparent. It is called once for each call, in the caller's context. */
   readonly headers?: () => CallHeaders | undefined;
   /** Allows sending the key without TLS to another machine. */
@@ -44,7 +51,7 @@ export interface Config {
   readonly timeoutMs?: number;
   /** Makes reads without a consistency include all acknowledged writes of this client. */
   readonly readYourWrites?: boolean;
-  /** Lets concurrent checks with equal keys and headers share requests. It has an effect only in Node.js. */
+  /** Lets concurrent checks with equal keys and headers share requests. It has an effect only in Node.js, and none with both a key function and edgeKey. */
   readonly merge?: boolean;
   /** Sends the requests instead of node:http or the global fetch, for example through a proxy or with a certificate. */
   readonly fetch?: typeof fetch;
@@ -171,12 +178,14 @@ export class Client {
   #clockOffsetMs = 0;
 
   constructor(config: Config) {
-    const { urls, key, headers, insecure, tenant: _, timeoutMs, readYourWrites, merge, fetch: custom, ...rest } = config;
+    const { urls, key, edge, edgeKey, headers, insecure, tenant: _, timeoutMs, readYourWrites, merge, fetch: custom, ...rest } = config;
     model.refuseUnknown("the configuration", rest);
     if (headers !== undefined && typeof headers !== "function") throw new TypeError("the headers of a client must be a function that returns them");
     const { send, canMerge } = new.target.runtime;
-    this.#transport = new Transport(urls, key, insecure === true, custom ? (request) => sendWithFetch(request, custom) : send);
-    this.#merger = merge && canMerge ? new Merger(this.#transport) : undefined;
+    this.#transport = new Transport(urls, key, insecure === true, custom ? (request) => sendWithFetch(request, custom) : send, edge, edgeKey);
+    // Merging calls the key function, which may need the cluster. An edge with a key of its own must answer without it.
+    const defersKey = typeof key === "function" && this.#transport.edge?.key !== undefined;
+    this.#merger = merge && canMerge && !defersKey ? new Merger(this.#transport) : undefined;
     this.#tokens = readYourWrites ? new WriteTokens() : undefined;
     this.#tenant = tenantOf(config, "default");
     this.#timeoutMs = validateTimeout(timeoutMs);
@@ -192,7 +201,7 @@ export class Client {
   async decide(check: Check, options: QueryOptions = {}): Promise<Answer> {
     const item = model.encodeCheck(check);
     return this.#read("PermissionService/Check", options, async ({ call, request }) => {
-      const merged = this.#merger && !call.signal && !request.contextualTuples && (await this.#merger.check(call, request, item));
+      const merged = this.#merger && !call.signal && !call.skipsEdge && !request.contextualTuples && (await this.#merger.check(call, request, item));
       if (merged) return merged;
       const response = await this.#transport.unary<wire.CheckResponse>(call, { ...request, ...item });
       return model.decodeAnswer(response, response.token);
@@ -486,12 +495,15 @@ export class Client {
    * lost, which exactly one read reports. Only the deletion of the tenant is no loss, because somebody has asked for it.
    */
   async #consistently<T>(
-    { tenant }: Call, consistency: Consistency | undefined, run: (consistency: object) => Promise<T>, discard?: (result: T) => Promise<unknown>,
+    call: Call, consistency: Consistency | undefined, run: (consistency: object) => Promise<T>, discard?: (result: T) => Promise<unknown>,
   ): Promise<T> {
     if (consistency !== undefined) return run(model.encodeConsistency(consistency));
+    const { tenant } = call;
     for (let unconfirmed = 0, withoutToken: Consistency = "any"; ; withoutToken = "latest") {
       const tokens = this.#tokens?.all(tenant) ?? [];
       const [token, newer] = tokens.slice(Math.min(unconfirmed, tokens.length - 1));
+      // An edge that still has an older history would accept its token, and delay the report of a loss.
+      call.skipsEdge = newer !== undefined;
       if (!this.#tokens || !token) return run(model.encodeConsistency(withoutToken));
       try {
         const result = await run({ atLeast: token });

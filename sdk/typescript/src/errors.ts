@@ -88,6 +88,14 @@ export function isRefusedToken(error: unknown): error is PembaError {
 
 const TOKEN_REFUSALS: readonly (Reason | undefined)[] = ["FOREIGN_TOKEN", "OLD_INCARNATION", "OTHER_TENANT", "TOKEN_AHEAD"];
 
+/**
+ * Reports whether only the cluster can answer a question that an edge has refused. An edge cannot read the cursors
+ * of nodes, and it refuses a valid token if it has not noticed a restore yet.
+ */
+export function isForCluster({ reason }: PembaError): boolean {
+  return reason === "ASK_CLUSTER" || reason === "MALFORMED_CURSOR" || TOKEN_REFUSALS.includes(reason);
+}
+
 /** Returns the error for a refused token of the client's own write. The node's advice would be to read without it. */
 export function lostWrites(refusal: PembaError): PembaError {
   const fix = "this client's recent writes may be lost: repeat them, above all those that take access away";

@@ -45,7 +45,8 @@ export class Merger {
     const first = waiters[0]!.call;
     const deadline = Math.min(...waiters.map((waiter) => waiter.call.deadline));
     // The header makes the node refuse an expensive check, which would delay the others.
-    const call = { ...first, method: "pemba.v1.PermissionService/BatchCheck", deadline, key, headers: { ...first.headers, "pemba-cheap-only": "1" } };
+    const headers = { ...first.headers, "pemba-cheap-only": "1" };
+    const call = { ...first, method: "pemba.v1.PermissionService/BatchCheck", deadline, key, headers, isMerged: true };
     try {
       const { results, token } = await this.transport.unary<wire.BatchCheckResponse>(call, { ...scope, items: waiters.map((waiter) => waiter.item) });
       for (const [i, { resolve }] of waiters.entries()) {

@@ -1,11 +1,21 @@
-// HTTP requests to the nodes of a cluster, with failover.
+// HTTP requests to the nodes of a cluster and to an edge, with failover. client/failover/edge.go explains the rules for an edge.
 
-import { failureError, mayHaveApplied, PembaError, responseError, type Failure } from "./errors.js";
+import { failureError, isForCluster, mayHaveApplied, PembaError, responseError, type Failure } from "./errors.js";
 import type { Exchange, HttpResponse, Send } from "./http.js";
 
 /** These bound the pause between two rounds of attempts. */
 const MIN_BACKOFF_MS = 20;
 const MAX_BACKOFF_MS = 1000;
+
+/** Limits the first attempt of a call on the edge. */
+const EDGE_WAIT_MS = 1000;
+
+/** Limits a probe of the edge. If it fails, calls leave the edge alone for EDGE_REST_FACTOR times as long as it has taken. */
+const EDGE_PROBE_MS = 250;
+const EDGE_REST_FACTOR = 10;
+
+/** Begins the names of the methods that an edge answers. */
+const QUESTIONS = "pemba.v1.PermissionService/";
 
 /** Matches a key that fits into a header. The errors of HTTP libraries would quote one that does not. */
 const VALID_KEY = /^ *[!-~][ -~]*$/;
@@ -29,6 +39,10 @@ export interface Call {
   readonly key?: string | undefined;
   /** "once" makes no further attempt after one that may have taken effect. With "forever", the timeout ends only an attempt. */
   readonly repeat?: "once" | "forever";
+  /** Sends a question to the cluster, even if there is an edge. */
+  skipsEdge?: boolean;
+  /** Marks a batch of the checks of several callers. It fails with ASK_CLUSTER, because the edge may answer most of them one by one. */
+  readonly isMerged?: boolean;
   /** The transport sets this once an attempt may have taken effect. */
   mayHaveApplied?: boolean;
 }
@@ -46,12 +60,16 @@ export class Transport {
   readonly nodes: readonly Node[];
   /** The index of the node that calls try first. It changes when that node fails. */
   preferred: number;
+  readonly edge: Edge | undefined;
 
-  constructor(urls: readonly string[], key: Key | undefined, insecure: boolean, send: Send) {
+  constructor(urls: readonly string[], key: Key | undefined, insecure: boolean, send: Send, edge?: string, edgeKey?: string) {
     if (!Array.isArray(urls) || urls.length === 0) throw new TypeError(`urls must be a list such as ["http://127.0.0.1:50051"]`);
     if (key && typeof key !== "function" && !isValidKey(key)) {
       throw new TypeError("the key must be a function, or a string without line breaks and other invalid characters");
     }
+    if (edgeKey && !isValidKey(edgeKey)) throw new TypeError("edgeKey must be a string without line breaks and other invalid characters");
+    if (edge && typeof edge !== "string") throw new TypeError(`edge must be one URL, such as "http://127.0.0.1:50051"`);
+    this.edge = edge ? new Edge(parseNode(edge, Boolean(edgeKey || key) && !insecure), edgeKey || undefined, send) : undefined;
     this.nodes = urls.map((url) => parseNode(url, Boolean(key) && !insecure));
     this.preferred = Math.floor(Math.random() * urls.length);
     this.#key = key;
@@ -74,7 +92,7 @@ export class Transport {
   async unary<Response>(call: Call, request: object): Promise<Response> {
     const body = JSON.stringify(request);
     for (const rounds = new Rounds(this, call); ; ) {
-      const key = await this.keyFor(call);
+      const key = await rounds.prepare();
       const attempt = rounds.begin();
       try {
         const response = JSON.parse((await attempt.post(this.#send, key, body, false)).body);
@@ -97,7 +115,7 @@ export class Transport {
     const canResume = typeof request === "function";
     for (let next, hasBegun = false; (next = canResume ? request() : request); ) {
       const body = JSON.stringify(next);
-      const key = await this.keyFor(call);
+      const key = await rounds.prepare();
       const attempt = rounds.begin();
       const { url } = attempt.node;
       let hasDelivered = false;
@@ -109,8 +127,8 @@ export class Transport {
           // The consumer may take any time.
           attempt.pause();
           yield result;
-          attempt.start(call.timeoutMs);
           rounds.restart();
+          attempt.start(call.timeoutMs);
         }
         if (call.repeat !== "forever") return;
         throw new PembaError("unavailable", "the node has ended the stream", { url });
@@ -268,38 +286,107 @@ function canceled(call: Call): PembaError {
   return new PembaError("canceled", "the call was aborted", { cause: call.signal?.reason });
 }
 
-/** Chooses the nodes for the attempts of a request. Each round tries every node once, and the pauses between rounds grow. */
+/** A read-only node that questions ask before the cluster. */
+class Edge {
+  /** Whether the last probe has got no answer. */
+  isDown = false;
+  /** The earliest time of the next probe. It is in the future while a probe runs. */
+  #nextProbe = 0;
+  readonly #send: Send;
+
+  /** The key is undefined if the edge takes that for the cluster. */
+  constructor(readonly node: Node, readonly key: string | undefined, send: Send) {
+    this.#send = send;
+  }
+
+  /** Finds out whether the edge answers at all, unless it is too early for that. A question that times out may only have been slow. */
+  async probe(call: Call): Promise<void> {
+    const start = performance.now();
+    const limitMs = Math.min(EDGE_PROBE_MS, (call.deadline - start) / 4);
+    if (limitMs <= 0 || start < this.#nextProbe) return;
+    this.#nextProbe = start + limitMs;
+    // With "once", the probe gets a new connection, and so does not queue behind other requests.
+    const attempt = new Attempt({ ...call, method: "healthz", tenant: "", repeat: "once" }, this.node, limitMs);
+    try {
+      await attempt.post(this.#send, undefined, "{}", false);
+      this.isDown = false;
+    } catch (cause) {
+      const error = attempt.fail(cause);
+      if (call.signal?.aborted) throw error;
+      this.isDown = error.isTemporary && !error.reason;
+    } finally {
+      attempt.end();
+    }
+    const end = performance.now();
+    this.#nextProbe = this.isDown ? end + EDGE_REST_FACTOR * Math.min(end - start, limitMs) : 0;
+  }
+}
+
+/**
+ * Chooses the nodes for the attempts of a request. Each round tries every node once, and the pauses between rounds grow.
+ * The rounds of a question begin with the edge, so a call that waits for the cluster also notices that the edge is back.
+ */
 class Rounds {
   #index: number;
   #failures = 0;
+  /** It is undefined if the request does not ask the edge, or no longer does. */
+  #edge: Edge | undefined;
+  /** Says who gets the next attempt. "only the edge" follows a part of a list, because nodes refuse the cursors of an edge. */
+  #turn: "edge" | "only the edge" | "cluster";
+  #edgeFailures = 0;
+  /** Whether the edge has told the caller to wait. A late attempt must not time out early then, and pass the load on to the cluster. */
+  #hasEdgeRefused = false;
   /** The last error with a reason, which says more than a failed connection does. */
   #refusal: PembaError | undefined;
 
   constructor(readonly transport: Transport, readonly call: Call) {
     this.#index = transport.preferred;
+    this.#edge = call.method.startsWith(QUESTIONS) && !call.skipsEdge ? transport.edge : undefined;
+    this.#turn = this.#edge ? "edge" : "cluster";
   }
 
   get #remainingMs(): number {
     return this.call.repeat === "forever" ? Infinity : this.call.deadline - performance.now();
   }
 
+  /** Decides whether the edge gets the next attempt, and returns the key for that attempt. */
+  async prepare(): Promise<string | undefined> {
+    if (this.#turn === "edge" && this.#edge?.isDown) {
+      await this.#edge.probe(this.call);
+      if (this.#edge.isDown) this.#turn = "cluster";
+    }
+    return (this.#turn !== "cluster" && this.#edge?.key) || (await this.transport.keyFor(this.call));
+  }
+
   /** Begins the next attempt. A node may hang, so one that can be repeated leaves half of the remaining time to the other nodes. */
   begin(): Attempt {
     const { transport: { nodes }, call } = this;
     const remainingMs = call.deadline - performance.now();
+    if (this.#edge && this.#turn !== "cluster") {
+      // If the call has returned to the edge, the cluster has failed too, so an expensive question gets more time.
+      const shareMs = Math.min(remainingMs / 2, this.#edgeFailures > 0 ? Infinity : EDGE_WAIT_MS);
+      return new Attempt(call, this.#edge.node, this.#turn === "edge" && !this.#hasEdgeRefused ? shareMs : remainingMs);
+    }
     return new Attempt(call, nodes[this.#index]!, nodes.length > 1 && !call.repeat ? remainingMs / 2 : remainingMs);
   }
 
-  /** Restarts the timeout, because a stream has made progress. */
+  /** Restarts the timeout, because a stream has made progress. The stream stays with the edge, or with the cluster. */
   restart(): void {
     this.call.deadline = performance.now() + this.call.timeoutMs;
-    this.#failures = 0;
+    this.#failures = this.#edgeFailures = 0;
     this.#refusal = undefined;
+    if (this.#turn === "cluster") this.#edge = undefined;
+    else this.#turn = "only the edge";
   }
 
   /** Waits until the next attempt may begin. It throws if there must be none. */
   async retry(error: PembaError): Promise<void> {
     const { call } = this;
+    if (this.#turn !== "cluster") this.#edgeFailures++;
+    if (this.#turn === "edge") {
+      if (await this.#leaveEdge(error)) return;
+      this.#hasEdgeRefused = true;
+    }
     if (!error.isTemporary) throw error;
     if (error.reason) this.#refusal = error;
     const pauseMs = error.reason === "RATE_LIMIT" ? this.#pauseForRateLimit(error) : this.#pauseForNextNode(error);
@@ -309,6 +396,17 @@ class Rounds {
     else if (this.#remainingMs <= 0) throw this.#refusal ?? error;
   }
 
+  /** Reports whether the call turns to the cluster. Otherwise the error counts as it would with the edge as the only node. */
+  async #leaveEdge(error: PembaError): Promise<boolean> {
+    if (this.call.isMerged && error.reason === "ASK_CLUSTER") return false;
+    if (isForCluster(error)) this.#edge = undefined;
+    else if (!error.isTemporary || error.code === "resource_exhausted") return false;
+    else if (error.reason) this.#refusal = error;
+    else await this.#edge?.probe(this.call);
+    this.#turn = "cluster";
+    return true;
+  }
+
   /** The node has not begun the request, so any request may be repeated. The jitter keeps callers from returning together. */
   #pauseForRateLimit({ retryAfterMs = MAX_BACKOFF_MS }: PembaError): number {
     const spareMs = Math.max(0, this.#remainingMs - retryAfterMs - MIN_BACKOFF_MS);
@@ -316,6 +414,7 @@ class Rounds {
   }
 
   #pauseForNextNode(error: PembaError): number {
+    if (this.#turn !== "cluster") return backoffMs(this.#edgeFailures);
     const { transport, call } = this;
     const failed = this.#index;
     this.#index = (failed + 1) % transport.nodes.length;
@@ -324,9 +423,15 @@ class Rounds {
 
     this.#failures++;
     const round = this.#failures / transport.nodes.length;
-    const backoffMs = Number.isInteger(round) ? Math.min(MIN_BACKOFF_MS * 2 ** (round - 1), MAX_BACKOFF_MS) : 0;
-    return (backoffMs * (1 + Math.random())) / 2;
+    if (!Number.isInteger(round)) return 0;
+    if (this.#edge) this.#turn = "edge";
+    return backoffMs(round);
   }
+}
+
+/** Returns the pause after a round. The first one has the number 1. */
+function backoffMs(round: number): number {
+  return (Math.min(MIN_BACKOFF_MS * 2 ** (round - 1), MAX_BACKOFF_MS) * (1 + Math.random())) / 2;
 }
 
 function sleep(call: Call, ms: number): Promise<void> {

@@ -6,6 +6,7 @@ import { Client, PembaError } from "@pemba-authz/client";
 import { WriteTokens } from "./node_modules/@pemba-authz/client/dist/esm/tokens.js";
 
 let client;
+let edgeConfig = {};
 const traceparent = new AsyncLocalStorage();
 const userOf = (id) => ({ type: "user", id });
 const documentOf = (id) => ({ type: "document", id });
@@ -33,7 +34,15 @@ const commands = {
   connect(tenant, seconds, key, ...addrs) {
     const urls = addrs.map((addr) => (addr.includes("/") ? addr : `http://${addr}`));
     const headers = () => ({ traceparent: traceparent.getStore() });
-    client = new Client({ urls, tenant, timeoutMs: 1000 * seconds, key: keyOf(key), headers, readYourWrites: true, merge: true });
+    client = new Client({ urls, tenant, timeoutMs: 1000 * seconds, key: keyOf(key), headers, readYourWrites: true, merge: true, ...edgeConfig });
+    return "ok";
+  },
+  edge(addr, key) {
+    edgeConfig = { edge: addr === "-" ? undefined : `http://${addr}`, edgeKey: keyOf(key) };
+    return "ok";
+  },
+  async expand(document) {
+    await client.call("PermissionService/Expand", { object: documentOf(document), permission: "view" });
     return "ok";
   },
   async check(document, permission, user, hour) {
@@ -115,6 +124,9 @@ const commands = {
       () => new Client({ urls: ["http://127.0.0.1:1"], readYourWrite: true }),
       () => new Client({ urls: ["127.0.0.1:1"] }),
       () => new Client({ urls: ["http://127.0.0.1.example.com"], key: "secret" }),
+      () => new Client({ urls: ["http://127.0.0.1:1"], edge: "127.0.0.1:2" }),
+      () => new Client({ urls: ["http://127.0.0.1:1"], edge: ["http://127.0.0.1:2"] }),
+      () => new Client({ urls: ["http://127.0.0.1:1"], edge: "http://127.0.0.1:2", edgeKey: "a\nb" }),
       () => client.check(check, { consistancy: "latest" }),
       () => client.check({ ...check, consistency: "latest" }),
       () => client.check(check, { consistency: { at_least: "token" } }),

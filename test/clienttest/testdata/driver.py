@@ -56,10 +56,22 @@ def check_of(user, text, context=None):
 
 
 class Driver:
+    edge_config = {}
+
+    def edge(self, addr, key):
+        self.edge_config = {"edge": None if addr == "-" else f"http://{addr}", "edge_key": key.strip("-")}
+        return "ok"
+
+    def expand(self, document):
+        wait(self.client.call("PermissionService/Expand", {"object": {"type": "document", "id": document}, "permission": "view"}))
+        return "ok"
+
     def connect(self, tenant, seconds, key, *addrs):
         urls = [addr if "/" in addr else f"http://{addr}" for addr in addrs]
         credential = (lambda: Path(key[1:]).read_text().strip()) if key.startswith("@") else key.strip("-")
-        self.client = Client(urls, tenant=tenant, timeout=float(seconds), key=credential, headers=context_headers.get, read_your_writes=True)
+        self.client = Client(
+            urls, tenant=tenant, timeout=float(seconds), key=credential, headers=context_headers.get, read_your_writes=True, **self.edge_config
+        )
         return "ok"
 
     def check(self, document, permission, user, hour=None):
@@ -168,6 +180,9 @@ class Driver:
             lambda: Client(["http://127.0.0.1:1"], read_your_write=True),
             lambda: Client(["127.0.0.1:1"]),
             lambda: Client(["http://127.0.0.1.example.com"], key="secret"),
+            lambda: Client(["http://127.0.0.1:1"], edge="127.0.0.1:2"),
+            lambda: Client(["http://127.0.0.1:1"], edge=["http://127.0.0.1:2"]),
+            lambda: Client(["http://127.0.0.1:1"], edge="http://127.0.0.1:2", edge_key="a\nb"),
             lambda: wait(client.check(check, consistancy="latest")),
             lambda: wait(client.check(check, consistency="pt1_token")),
             lambda: wait(client.check(check, consistency=pemba.AtLeast(None))),

@@ -16,6 +16,15 @@
 {{ include "pemba.name" . }}-voters.{{ include "pemba.domain" . }}
 {{- end }}
 
+{{/* The addresses at which followers and edges reach the nodes, separated by commas. */}}
+{{- define "pemba.addresses" -}}
+{{- if .Values.database.existingSecret -}}
+{{ include "pemba.name" . }}.{{ include "pemba.domain" . }}:50051
+{{- else -}}
+{{- range until (max 1 .Values.replicas | int) }}{{ if . }},{{ end }}{{ include "pemba.name" $ }}-{{ . }}.{{ include "pemba.voters" $ }}:50051{{ end -}}
+{{- end -}}
+{{- end }}
+
 {{/* The names that the certificate needs, as YAML. Many clients refuse a wildcard before a single label. */}}
 {{- define "pemba.dnsNames" -}}
 {{- $name := include "pemba.name" . }}{{ $domain := include "pemba.domain" . }}{{ $voters := include "pemba.voters" . -}}
@@ -42,6 +51,12 @@ app.kubernetes.io/name: pemba-sync
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
+{{/* Selects the edges. The nodes' Service must not send them writes, so their name differs, too. */}}
+{{- define "pemba.edgeSelector" -}}
+app.kubernetes.io/name: pemba-edge
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
 {{/* Selects the pod of the hook. It is no node, so its name differs, too. */}}
 {{- define "pemba.hookSelector" -}}
 app.kubernetes.io/name: pemba-rollout-check
@@ -63,7 +78,7 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{/* The image of the nodes and the followers. global.imageRegistry replaces the registry of image.repository. */}}
+{{/* The image of all pods. global.imageRegistry replaces the registry of image.repository. */}}
 {{- define "pemba.image" -}}
 {{- $repository := .Values.image.repository -}}
 {{- with (.Values.global | default dict).imageRegistry -}}
@@ -72,7 +87,7 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- printf "%s:%s" $repository (.Values.image.tag | default .Chart.AppVersion) | quote -}}
 {{- end }}
 
-{{/* The fields that the pods of the nodes and of the followers share. */}}
+{{/* The fields that all pods share. */}}
 {{- define "pemba.podSpec" -}}
 automountServiceAccountToken: false
 # A Service named pemba would otherwise set variables that begin with PEMBA_.

@@ -3,14 +3,6 @@
 {{- $s := mergeOverwrite (dict "replicas" 2 "tenant" "default") $given }}
 {{- $name := printf "%s-sync-%s" (include "pemba.name" $) $sync }}
 {{- $selector := printf "%s\napp.kubernetes.io/component: %q" (include "pemba.syncSelector" $) $sync }}
-{{- $addresses := list }}
-{{- if $v.database.existingSecret }}
-{{- $addresses = list (printf "%s.%s:50051" (include "pemba.name" $) (include "pemba.domain" $)) }}
-{{- else }}
-{{- range until (max 1 $v.replicas | int) }}
-{{- $addresses = append $addresses (printf "%s-%d.%s:50051" (include "pemba.name" $) . (include "pemba.voters" $)) }}
-{{- end }}
-{{- end }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -46,7 +38,7 @@ spec:
             - follow
             - {{ $s.name | default $sync | quote }}
             - --database-file=/etc/pemba/database/url
-            - --addr={{ join "," $addresses }}
+            - --addr={{ include "pemba.addresses" $ }}
             - --tls-ca=/etc/pemba/tls/ca.crt
             - --key-file=/etc/pemba/key/key
             - {{ print "--tenant=" $s.tenant | quote }}

@@ -4,9 +4,11 @@ import contextlib
 import contextvars
 import json
 import os
+import pickle
 import select
 import socket
 import socketserver
+import ssl
 import threading
 import time
 import traceback
@@ -99,6 +101,29 @@ def test_a_proxy_for_plain_requests(kind, serve, monkeypatch, options, no_proxy,
     assert wait(connect(kind, node, **options).check(opens("ann")))
     want = [(f"POST {node}/pemba.v1.PermissionService/Check", "Basic bWU6cEBzcw==")] if is_used else []
     assert [(r["line"], r["proxy-authorization"]) for r in proxied] == want and len(direct) == (not is_used)
+
+
+@pytest.mark.parametrize("options", [{}, {"key": "secret"}, {"edge_key": "secret", "insecure": True}])
+def test_a_sidecar_needs_neither_the_proxy_nor_tls(kind, serve, monkeypatch, options):
+    (proxy, proxied), (edge, direct) = serve(response(b"", 407)), serve(response(ALLOWED))
+    monkeypatch.setenv("http_proxy", proxy)
+    assert wait(connect(kind, "https://localhost:1", edge=edge, tls=ssl.create_default_context(), **options).check(opens("eve")))
+    assert direct and not proxied
+
+
+def test_an_overloaded_edge_does_not_pass_its_load_on(kind, serve):
+    overloaded = response(json.dumps({"code": "resource_exhausted", "details": [{"debug": {"reason": "OVERLOADED"}}]}).encode(), 429)
+    edge, requests = serve(overloaded)
+    client = pickle.loads(pickle.dumps(connect(kind, edge=edge, timeout=0.5)))
+    # On a busy machine, the edge may be too slow, and the cluster then answers.
+    for _ in range(100):
+        requests.clear()
+        try:
+            wait(client.check(opens("ann")))
+        except pemba.PembaError as error:
+            if error.reason == "OVERLOADED" and len(requests) > 1:
+                return
+    pytest.fail("got the cluster's answers, want several requests to the edge and its refusal")
 
 
 def test_a_certificate_for_another_address_is_refused(kind, serve, monkeypatch):

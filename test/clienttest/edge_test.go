@@ -1,0 +1,304 @@
+//go:build external
+
+package clienttest
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/test/freeport"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/process"
+)
+
+// An edge is a real one, with a proxy on each side.
+type edge struct {
+	*process.Process
+	addr string
+	// front stands between the client and the edge, and link between the edge and the cluster.
+	front, link *proxy
+}
+
+// startEdge starts an edge for the session's tenant that follows nodes, and gives it to the driver's later clients.
+// It does not wait for the edge.
+func (s *session) startEdge(nodes []string, key string, args ...string) *edge {
+	e := &edge{addr: freeport.Addr(), link: startProxy(s.t, nodes)}
+	e.front = startProxy(s.t, []string{e.addr})
+	args = append([]string{"serve", "--listen", e.addr, "--admin-addr", "off", "--follow", strings.Join(e.link.addrs, ","), "--tenant", s.tenant}, args...)
+	if s.cluster.key != "" {
+		args = append(args, "--follow-key-file", harness.WriteFile(s.t, filepath.Join(s.t.TempDir(), "key"), "pk1_follower"))
+	}
+	e.Process = process.Start(s.t, process.Pemba(s.t, args...))
+	s.want("edge "+e.front.addrs[0]+" "+key, "ok")
+	return e
+}
+
+// nowhere returns an address that refuses connections.
+func nowhere() []string { return []string{freeport.Addr()} }
+
+// trace makes a check that names a new document, and reports who has received it.
+func (s *session) trace(e *edge) (atEdge, atCluster bool) {
+	s.t.Helper()
+	document := fmt.Sprint("traced", s.cluster.tenants.Add(1), "x")
+	s.want("check "+document+" view ann", "denied false")
+	return strings.Contains(e.front.takeRequests(), document), strings.Contains(s.proxy.takeRequests(), document)
+}
+
+// awaitEdge waits until the edge alone answers a check. On a busy machine, a question may also go to the cluster.
+func (s *session) awaitEdge(e *edge) {
+	e.Eventually("only the edge gets a check", func() bool {
+		atEdge, atCluster := s.trace(e)
+		return atEdge && !atCluster
+	})
+}
+
+// eventuallyAnswers repeats a command with new clients until it has the wanted answer.
+func (s *session) eventuallyAnswers(timeoutSeconds int, command, want string) {
+	s.t.Helper()
+	harness.Eventually(s.t, command+" answers "+want, func() bool {
+		s.connectWith(timeoutSeconds, s.cluster.key)
+		return s.ask(command) == want
+	})
+}
+
+// edgeQuestions has a command for each kind of question, with its answer if only Ann may view the plan.
+var edgeQuestions = map[string]string{
+	"check plan view ann": "allowed true", "checks ann plan/view menu/view": "true, false", "batch ann plan/view menu/view": "true, false",
+	"explain plan ben": "denied no: user:ben cannot view document:plan", "objects ann": "plan", "subjects plan": "ann=allowed",
+	"search ann 1 10 x1/g x2/g plan/g": "2 2f [plan/g false 0 0]", "many ann 2500": "2500 0 TOKEN", "expand plan": "ok",
+}
+
+func (s *session) wantAllAnswers() {
+	s.t.Helper()
+	for command, want := range edgeQuestions {
+		s.want(command, want)
+	}
+}
+
+// An edgeScenario begins with an edge that answers, and that has a keys file of its own.
+type edgeScenario struct {
+	name string
+	args []string
+	run  func(*session, *edge)
+}
+
+var edgeScenarios = []edgeScenario{
+	{"QuestionsNeedNoCluster", []string{"--max-staleness", "1h"}, func(s *session, e *edge) {
+		s.proxy.redirect(nowhere())
+		e.link.redirect(nowhere())
+		s.wantAllAnswers()
+		// The function for the cluster's key fails, as one that needs the cluster would.
+		s.connectWith(120, "@"+filepath.Join(s.t.TempDir(), "missing"))
+		harness.Eventually(s.t, "the edge answers", func() bool { return s.ask("checks ann plan/view menu/view") == "true, false" })
+	}},
+	{"OnlyQuestionsGoToTheEdgeAndEachSideGetsItsKey", nil, func(s *session, e *edge) {
+		s.want("write create secret eve", "+1 -0 TOKEN")
+		s.want("read secret", "viewer/eve/")
+		s.want("purge secret", "-1 TOKEN")
+		s.wantAllAnswers()
+		if requests := e.front.takeRequests(); strings.Contains(requests, "secret") || strings.Contains(requests, s.cluster.key) {
+			s.t.Error("got a write, a read of tuples or the cluster's key at the edge, want only questions")
+		}
+	}},
+	{"RefusalsAreFinal", nil, func(s *session, e *edge) {
+		// The cluster would answer both checks.
+		s.want("edge "+e.front.addrs[0]+" -", "ok")
+		s.eventuallyAnswers(120, "check plan view ann", "error "+string(client.ReasonWrongKey))
+		s.want("edge "+e.front.addrs[0]+" pk1_slow", "ok")
+		s.connectWith(30, s.cluster.key)
+		harness.Eventually(s.t, "a check fails with RATE_LIMIT", func() bool {
+			// The batch uses up the key's allowance for minutes.
+			s.ask("many ann 1000")
+			return s.ask("check plan view ann") == "error RATE_LIMIT"
+		})
+	}},
+	{"TheClusterAnswersWhatIsNotCopied", []string{"--permission", "document#view", "--max-staleness", "1h"}, func(s *session, e *edge) {
+		s.store("folder:f#viewer@user:ann", "document:plan#banned@user:rex")
+		s.want("check plan banned rex", "allowed true")
+		s.want("batch ann plan/view plan/banned", "true, false")
+		s.want("checks ann"+strings.Repeat(" plan/view plan/banned", 20), strings.Repeat(", true, false", 20)[2:])
+		// A check that the edge can answer does not depend on those that share its request.
+		s.proxy.redirect(nowhere())
+		s.eventuallyAnswers(2, "checks ann"+strings.Repeat(" plan/view plan/banned", 3), strings.Repeat(", true, error", 3)[2:])
+	}},
+	{"AnEdgeThatLagsHidesNoWrite", []string{"--max-staleness", "1h"}, func(s *session, e *edge) {
+		s.want("write create plan eve", "+1 -0 TOKEN")
+		s.want("check plan view eve", "allowed true")
+		s.awaitEdge(e)
+		e.link.mute()
+		s.want("write delete plan eve", "+0 -1 TOKEN")
+		s.want("check plan view eve", "denied false")
+		s.want("objects eve", "")
+		// The edge is alive, so a question that has waited in vain does not keep the next one from it.
+		harness.Eventually(s.t, "the edge gets two checks in a row", func() bool {
+			first, _ := s.trace(e)
+			second, _ := s.trace(e)
+			return first && second
+		})
+	}},
+	{"AStaleEdgeIsPassedOver", []string{"--max-staleness", "2s"}, func(s *session, e *edge) {
+		e.link.redirect(nowhere())
+		s.store("document:news#viewer@user:ben")
+		s.proxy.redirect(nowhere())
+		s.eventuallyAnswers(1, "check news view ben", "error STALE")
+		s.proxy.redirect(s.cluster.addrs)
+		s.connect(120)
+		s.want("check news view ben", "allowed true")
+		s.wantAllAnswers()
+		e.link.redirect(s.cluster.addrs)
+		s.awaitEdge(e)
+	}},
+	{"ADeadOrLoadingEdgeIsPassedOver", nil, func(s *session, e *edge) {
+		e.Kill()
+		s.wantAllAnswers()
+		loading := s.startEdge(nowhere(), "-")
+		s.proxy.redirect(nowhere())
+		s.eventuallyAnswers(1, "check plan view ann", "error NOT_READY")
+		s.proxy.redirect(s.cluster.addrs)
+		s.connect(120)
+		s.wantAllAnswers()
+		// A call that waits for the cluster notices that the edge is ready.
+		s.proxy.redirect(nowhere())
+		s.send("check plan view ann")
+		loading.link.redirect(s.cluster.addrs)
+		s.wantAnswer("the waiting check", "allowed true")
+	}},
+	{"AFrozenEdgeDelaysOnlyTheFirstQuestions", nil, func(s *session, e *edge) {
+		e.Signal(syscall.SIGSTOP)
+		s.wantAllAnswers()
+		if atEdge, _ := s.trace(e); atEdge {
+			s.t.Error("got a further check at the frozen edge, want none")
+		}
+		for _, command := range []string{"checks ann plan/view menu/view", "objects ann"} {
+			s.eventuallyAnswers(1, command, edgeQuestions[command])
+		}
+		s.connect(120)
+		e.Signal(syscall.SIGCONT)
+		s.awaitEdge(e)
+	}},
+	{"AListStaysWithTheEdgeThatHasBegunIt", nil, func(s *session, e *edge) {
+		var ids, tuples []string
+		for i := range 4000 {
+			ids = append(ids, fmt.Sprintf("%060d", i))
+			tuples = append(tuples, "document:"+ids[i]+"#viewer@user:ben")
+		}
+		s.store(tuples...)
+		s.want("write create menu eve", "+1 -0 TOKEN")
+		all := strings.Join(ids, " ")
+		wasCut := e.front.cutResponse(200_000)
+		harness.Eventually(s.t, "a list from the edge is cut", func() bool {
+			s.want("objects ben", all)
+			return wasCut()
+		})
+		// Now the edge is gone after the cut, and the cluster cannot continue its list.
+		harness.Eventually(s.t, "the list fails", func() bool {
+			e.front.configure(func() { e.front.onRequest = nil })
+			e.front.redirect([]string{e.addr})
+			s.connectWith(2, s.cluster.key)
+			wasCut := e.front.cutResponse(200_000)
+			e.front.configure(func() { e.front.onRequest = func([]byte) { e.front.nodes = nowhere() } })
+			got := s.ask("objects ben")
+			if got != all && got != "error" && got != "error DEADLINE_EXCEEDED" {
+				s.t.Fatalf("got %.200q, want the whole list or an error of the connection", got)
+			}
+			return got != all && wasCut()
+		})
+	}},
+	{"AKeyNeedsTLSForTheEdgeToo", nil, func(s *session, _ *edge) {
+		for _, c := range []struct{ edge, key, want string }{
+			{"192.0.2.1:50051 -", "secret", "refused"}, {"192.0.2.1:50051 -", "@file", "refused"}, {"192.0.2.1:50051 secret", "-", "refused"},
+			{"192.0.2.1:50051 -", "-", "ok"}, {"localhost:50051 secret", "secret", "ok"},
+		} {
+			s.want("edge "+c.edge, "ok")
+			s.want("connect default 1 "+c.key+" 127.0.0.1:1", c.want)
+		}
+	}},
+}
+
+// TestEdges runs each scenario through each client, with an edge of its own.
+func TestEdges(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	keyLine := func(name, options string) string {
+		return fmt.Sprintf("%s %x %s\n", name, sha256.Sum256([]byte("pk1_"+name)), options)
+	}
+	clusterKeys := harness.WriteFile(t, filepath.Join(dir, "keys"), keyLine("admin", "")+keyLine("follower", "may=read,watch"))
+	edgeKeys := harness.WriteFile(t, filepath.Join(dir, "edge-keys"), keyLine("local", "")+keyLine("slow", "rate=2"))
+	c := startSingle(t, "pk1_admin", "--data-dir", filepath.Join(dir, "data"), "--keys-file", clusterKeys)
+	forEachClient(t, func(t *testing.T, name string) {
+		s := startSession(t, c, name)
+		for _, scenario := range edgeScenarios {
+			t.Run(scenario.name, func(t *testing.T) {
+				s.t = t
+				s.want("edge - -", "ok")
+				s.reset(t)
+				s.store("document:plan#viewer@user:ann")
+				e := s.startEdge(c.addrs, "pk1_local", append([]string{"--keys-file", edgeKeys}, scenario.args...)...)
+				s.connect(120)
+				s.awaitEdge(e)
+				scenario.run(s, e)
+			})
+		}
+	})
+}
+
+// TestLostWritesBesideAnEdge moves each client to a restored cluster, while its edge still follows the old one.
+func TestLostWritesBesideAnEdge(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	old := startSingle(t, "", "--data-dir", filepath.Join(dir, "old"))
+	sessions := map[string][]*session{}
+	for _, name := range clients {
+		for range 3 {
+			s := startSession(t, old, name)
+			s.reset(t)
+			s.store("document:plan#viewer@user:eve")
+			sessions[name] = append(sessions[name], s)
+		}
+	}
+	archive, restoredDir := filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
+	process.Run(t, process.Pemba(t, "backup", "--addr", old.addrs[0], "--out", archive))
+	process.Run(t, process.Pemba(t, "restore", archive, "--data-dir", restoredDir))
+	restored := startSingle(t, "", "--data-dir", restoredDir)
+
+	forEachClient(t, func(t *testing.T, name string) {
+		const loss = "error " + string(client.ReasonForeignToken)
+		for i, s := range sessions[name] {
+			s.t = t
+			e := s.startEdge(old.addrs, "-", "--max-staleness", "1h")
+			s.connect(120)
+			s.awaitEdge(e)
+			if i > 0 {
+				s.want("write delete plan eve", "+0 -1 TOKEN")
+				s.want("check plan view eve", "denied false")
+			}
+			s.proxy.redirect(restored.addrs)
+			switch i {
+			case 0:
+				// Nothing is lost, although the edge refuses the token of this write.
+				s.want("write create menu ann", "+1 -0 TOKEN")
+			case 1:
+				// The edge would accept the token of the lost write.
+				s.want("write create menu ann", "+1 -0 TOKEN")
+				s.want("check plan view eve", loss)
+			case 2:
+				e.link.redirect(restored.addrs)
+				harness.Eventually(t, "the edge loads again", func() bool {
+					got := s.ask("check plan view eve")
+					if got != loss && got != "denied false" {
+						t.Fatalf("got %q, want the write's effect or its loss", got)
+					}
+					return got == loss
+				})
+			}
+			s.want("check plan view eve", "allowed true")
+			s.want("objects eve", "plan")
+			e.Kill()
+		}
+	})
+}
