@@ -7,7 +7,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"sync"
 	"time"
 
@@ -160,7 +159,7 @@ func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool 
 			return false
 		}
 		w.rev = rev
-		w.isIdleDeletion = reply.GetCounts().GetDeleted() == 0 && !slices.ContainsFunc(w.updates, func(u update) bool { return u.content.present })
+		w.isIdle = reply.GetCounts().GetUnchanged() == uint64(len(w.updates))
 	}
 	w.outcome = o
 	w.exists = decided && o == refused

@@ -91,8 +91,8 @@ type write struct {
 	outcome outcome
 	// exists is set if the write was refused because a tuple that it creates already exists.
 	exists bool
-	// isIdleDeletion is set if the write only deletes what was gone. Without room, such a write succeeds without a revision of its own.
-	isIdleDeletion bool
+	// isIdle is set if the write has changed nothing. Without room, a repeated deletion or ban succeeds without a revision of its own.
+	isIdle bool
 	// abandoned is set if the client chose not to retry, so the outcome remains unknown.
 	abandoned bool
 }

@@ -198,7 +198,7 @@ func (v *verifier) linearOps() []linearOp {
 	var out []linearOp
 	for _, w := range v.history.writes {
 		if w.outcome == done {
-			out = append(out, linearOp{operation: w.operation, kind: "write", isWrite: !w.isIdleDeletion})
+			out = append(out, linearOp{operation: w.operation, kind: "write", isWrite: !w.isIdle})
 		}
 	}
 	for _, r := range v.history.reads {
