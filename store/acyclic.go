@@ -18,9 +18,12 @@ const (
 	// MaxFollowed limits the tuples that are followed upwards from a new tuple of an acyclic relation, including itself.
 	MaxFollowed = 1000
 	// MaxFollowedObjects limits the objects whose tuples Apply looks up for the acyclic relations of one command.
-	MaxFollowedObjects = 1_000_000
-	// maxAncestors is the size above which an ancestry empties its cache.
-	maxAncestors = 1 << 16
+	// An object counts once, and once more for every relationsPerObject acyclic relations of its type, which take as long.
+	MaxFollowedObjects = 200_000
+	relationsPerObject = 8
+	// maxAncestors is the size above which an ancestry empties its cache. It exceeds MaxFollowedObjects, so that a
+	// command cannot make Apply look up the same few objects again and again.
+	maxAncestors = 1 << 18
 
 	// acyclicMark begins the second line that SingleRelations has for an acyclic relation. No type begins with it.
 	acyclicMark = "^"
@@ -57,7 +60,7 @@ type ancestry[K comparable] struct {
 	// on the names of the relations, because it decides whether a search meets a cycle or its limit first.
 	appendParents func(parents []K, object K) []K
 	known         map[K]*ancestor[K]
-	// searches counts the calls of follow, and lookups those of appendParents.
+	// searches counts the calls of follow, and lookups those of appendParents, which may add to it if it is slow.
 	searches, lookups int
 	// stack and buffer are reused.
 	stack  []*ancestor[K]
@@ -390,6 +393,7 @@ func (h *liveHierarchy) typeOf(object ObjectID) *liveType {
 
 func (h *liveHierarchy) appendLiveParents(parents []ObjectID, object ObjectID) []ObjectID {
 	typ := h.typeOf(object)
+	h.lookups += len(typ.relations) / relationsPerObject
 	for i := range typ.relations {
 		row := liveRow{object, uint32(i)}
 		parent, isChanged := h.changed[row]

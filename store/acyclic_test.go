@@ -147,6 +147,43 @@ func TestAcyclic_FollowsALimitedNumberOfTuples(t *testing.T) {
 	}
 }
 
+func TestAcyclic_LimitsTheObjectsAboveOneWrite(t *testing.T) {
+	for _, c := range []struct {
+		name                       string
+		relations, chains, updates int
+		want                       Code
+	}{
+		{"an object counts once, however often it is reached", 1, 70, 1100, OK},
+		{"an object with many relations counts more", 32, 41, 41, CodeTooManyFollowed},
+		{"a smaller write succeeds", 32, 39, 39, OK},
+	} {
+		s, rev := ready(t), uint64(1)
+		for chain := range c.chains {
+			var tuples []string
+			for i := range MaxFollowed - 1 {
+				tuples = append(tuples, fmt.Sprintf("dir:%d_%d#up0@dir:%[1]d_%[3]d", chain, i, i+1))
+			}
+			rev++
+			apply(t, s, rev, write(t, OpTouch, tuples...))
+		}
+		var relations, leaves []string
+		for i := range c.relations {
+			relations = append(relations, fmt.Sprint("dir#up", i))
+		}
+		declare := declareAcyclic(rev)
+		declare.Records[0].Value = NewSingleRelations(relations, relations...)
+		if got := apply(t, s, rev+1, declare)[0]; got.Code != OK {
+			t.Fatalf("%s: got %+v for the declaration", c.name, got)
+		}
+		for i := range c.updates {
+			leaves = append(leaves, fmt.Sprintf("dir:leaf%d#up0@dir:%d_0", i, i%c.chains))
+		}
+		if got := apply(t, s, rev+2, write(t, OpTouch, leaves...))[0]; got.Code != c.want {
+			t.Errorf("%s: got %+v, want %q", c.name, got, c.want)
+		}
+	}
+}
+
 // A replica gets all commands of a revision as one.
 func TestAcyclic_LimitDoesNotApplyToAReplica(t *testing.T) {
 	s := ready(t)
