@@ -51,7 +51,7 @@ const (
 	// copiesPercent leaves room for requests, caches, garbage and the second copy that a compaction makes.
 	copiesPercent = 50
 	// readyInterval is how often AwaitReady looks at the copies.
-	readyInterval = 5 * time.Millisecond
+	readyInterval = 50 * time.Millisecond
 )
 
 // A Node holds the copies of an edge. It implements commitlog.Directory for them, and authz.Node with a log that
