@@ -177,6 +177,10 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 			return nil, AskCluster("an edge has no audit trail")
 		}
 	}
+	if r.Remedies && tn.log.isPartial() {
+		// A remedy would seem harmless although it changes the access to objects that were not copied.
+		return nil, AskCluster("this edge copies only some permissions, so it cannot tell what else a remedy would change")
+	}
 	v, g, err := tn.viewAndGraph(ctx, r.Consistency)
 	if err == nil && r.Model.ID != "" {
 		g, _, err = tn.modelGraph(ctx, v, r.Model.ID)

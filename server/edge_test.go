@@ -252,6 +252,8 @@ func TestEdge_PartialCopyAnswersOnlyItsPermissions(t *testing.T) {
 		edge.want("ASK_CLUSTER", "PermissionService/Expand", fmt.Sprintf(`{"object": {"type": "doc", "id": "a"}, "permission": %q}`, permission))
 	}
 	edge.want("ASK_CLUSTER", "PermissionService/ListPermissions", `{"object": {"type": "doc", "id": "a"}, "subject": {"type": "user", "id": "ann"}}`)
+	// The side effects of a remedy may concern objects that were not copied.
+	edge.want("ASK_CLUSTER", "PermissionService/Explain", fmt.Sprintf(`{"check": %s, "remedies": true}`, annMay("view")))
 
 	// The listed permission now needs the group, which the copy lacks.
 	token := node.writeSchema("default", strings.Replace(edgeSchema, "view = viewer", "view = viewer - banned", 1))

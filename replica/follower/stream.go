@@ -43,7 +43,13 @@ type stream struct {
 // consume handles messages until the stream fails or ctx ends. It never returns nil.
 func (s *stream) consume(ctx context.Context) error {
 	f := s.follower
-	request := client.ReplicateRequest{Tenant: f.config.Tenant, Version: f.config.Version, MaxAge: f.config.MaxStaleness, Interrupted: f.interrupted}
+	request := client.ReplicateRequest{Tenant: f.config.Tenant, Version: f.config.Version, MaxAge: f.config.MaxStaleness}
+	request.Interrupted = func(err error) {
+		// Close interrupts the stream too, which is no fault.
+		if ctx.Err() == nil {
+			f.interrupted(err)
+		}
+	}
 	for p := range f.config.Permissions {
 		request.Permissions = append(request.Permissions, p.Type+"#"+p.Name)
 	}

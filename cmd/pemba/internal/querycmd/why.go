@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -89,11 +92,25 @@ func (o *whyOptions) explain(ctx context.Context, env *cli.Env, s *cli.Servers, 
 	if err != nil {
 		return err
 	}
-	reply, err := pb.NewPermissionServiceClient(s).Explain(ctx, &pb.ExplainRequest{Check: check, Remedies: !o.tree, Audit: o.audit})
+	reply, err := askWhy(ctx, env.IO, s, &pb.ExplainRequest{Check: check, Remedies: !o.tree, Audit: o.audit})
 	if err != nil {
 		return err
 	}
 	return o.print(env.IO, reply)
+}
+
+// askWhy requests an explanation. An edge that copies only some permissions refuses remedies, so askWhy then does without them.
+func askWhy(ctx context.Context, stdio *cli.IO, s *cli.Servers, request *pb.ExplainRequest) (*pb.ExplainResponse, error) {
+	service := pb.NewPermissionServiceClient(s)
+	reply, err := service.Explain(ctx, request)
+	if !request.GetRemedies() || failover.Reason(err) != apierr.AskCluster {
+		return reply, err
+	}
+	request.Remedies = false
+	if reply, err = service.Explain(ctx, request); err == nil {
+		fmt.Fprintln(stdio.Err, "note: this edge copies only some permissions; ask the cluster for the changes that would reverse the decision")
+	}
+	return reply, err
 }
 
 // print prints an explanation. Its error sets the exit status for the decision.

@@ -68,7 +68,7 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 		fmt.Fprintln(env.Err, "warning: the context of the check was not recorded; supply it with --context and --contextual")
 	}
 	request := &pb.ExplainRequest{Check: check, Remedies: !o.tree, Audit: o.audit, DecisionTime: timestamppb.New(line.Time), Model: line.Model}
-	reply, err := pb.NewPermissionServiceClient(s).Explain(ctx, request)
+	reply, err := askWhy(ctx, env.IO, s, request)
 	switch answer := reply.GetAnswer(); {
 	case failover.Reason(err) == apierr.TokenTooOld:
 		return &cli.HintError{
