@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -286,5 +287,29 @@ func TestDeleteTenant_ReachesTheLogOnlyIfTheTenantExists(t *testing.T) {
 	// The node may write an entry of its own in the meantime.
 	if got := w.own.Store().Revision() - before; got >= rounds {
 		t.Errorf("got %d entries in the log, want none", got)
+	}
+}
+
+// A recordingNode remembers the last command that was proposed through it.
+type recordingNode struct {
+	Node
+	last store.Command
+}
+
+func (n *recordingNode) Propose(ctx context.Context, c store.Command) (store.Outcome, error) {
+	n.last = c
+	return n.Node.Propose(ctx, c)
+}
+
+func TestDeleteTenant_ALateAttemptSparesTheNextTenantOfThatName(t *testing.T) {
+	w := newWorld(t)
+	node := &recordingNode{Node: w.cluster}
+	harness.Must(w.CreateTenant(t.Context(), ann, "shop"))
+	harness.NoError(t, New(node, w.checker, Options{}).DeleteTenant(t.Context(), ann, "shop"))
+	harness.Must(w.CreateTenant(t.Context(), ann, "shop"))
+
+	out := harness.Must(w.cluster.Propose(t.Context(), node.last))
+	if _, exists := w.own.Store().Tenant("shop"); !exists || node.last.Kind != store.KindDeleteTenant {
+		t.Errorf("got the outcome %+v of the late command %+v, want a deletion that leaves the new tenant alone", out, node.last)
 	}
 }

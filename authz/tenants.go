@@ -72,10 +72,14 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 	}
 	defer end()
 	for _, tenant := range names {
-		if _, exists := found[tenant]; !exists {
+		existing, exists := found[tenant]
+		if !exists {
 			continue
 		}
-		_, err := s.own.propose(ctx, store.Command{Kind: store.KindDeleteTenant, Tenant: tenant, Actor: by.Name, Address: by.Address, Reason: by.Reason})
+		// The command may reach the log long after its caller has given up. It must not delete a later tenant of this name.
+		_, err := s.own.propose(ctx, store.Command{
+			Kind: store.KindDeleteTenant, Tenant: tenant, Incarnation: existing.Incarnation, Actor: by.Name, Address: by.Address, Reason: by.Reason,
+		})
 		if !hasReason(err, apierr.UnknownTenant) {
 			return err
 		}

@@ -20,6 +20,7 @@ var laterKinds = []recordkind.Kind{
 	{Scope: recordkind.Tenants, Key: "constraints"},
 	{Scope: recordkind.Tenants, Key: "single"},
 	{Scope: recordkind.System, Key: "term/"},
+	{Scope: recordkind.IAM, Key: "precedence/"},
 }
 
 // retiredKinds lists the kinds in the old archive that the code no longer reads. Say for each why no revocation is lost with it.
