@@ -451,7 +451,8 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 	s.updateAlarms(node)
 	s.jobs.every(alarmInterval, func() { s.updateAlarms(node) })
 	m.sources.Store(&metricSources{server: s, node: node, judge: verdict, guard: guardServer, service: service, checker: checker, iamLayer: iamLayer, heap: heap})
-	s.jobs.every(healthInterval, updateHealth(service, guardServer))
+	reportHealth := updateHealth(service, guardServer)
+	s.jobs.every(healthInterval, reportHealth)
 	s.jobs.every(heapInterval, func() { heap.check(time.Now(), service, guardServer) })
 
 	// Scheduled backups use the node, so unlike s.jobs they must stop before the node closes.
@@ -470,6 +471,8 @@ func (s *Server) serve(ctx context.Context, node backend, m *monitor, listener n
 		scheduled.stop()
 	}()
 	return s.acceptRequests(ctx, guardServer, node, listener, func() error {
+		// Health checks must succeed as soon as Open has returned.
+		reportHealth()
 		if err := s.loadPolicy(ctx, service); err != nil {
 			return err
 		}

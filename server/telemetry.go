@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -165,9 +166,13 @@ const healthInterval = 100 * time.Millisecond
 // function to call periodically to keep it current. During a shutdown, guardServer updates the status
 // itself.
 func updateHealth(service *authz.Service, guardServer *guard.Server) func() {
+	// mu guards wasServing, and orders the calls of SetReady.
+	var mu sync.Mutex
 	wasServing := service.Serving()
 	guardServer.SetReady(wasServing)
 	return func() {
+		mu.Lock()
+		defer mu.Unlock()
 		if isServing := service.Serving(); isServing != wasServing {
 			guardServer.SetReady(isServing)
 			wasServing = isServing
