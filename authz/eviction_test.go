@@ -71,7 +71,7 @@ func TestEviction_EndsAnImport(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for log.Ready() {
-		if sleep(ctx, time.Millisecond) != nil {
+		if Sleep(ctx, time.Millisecond) != nil {
 			t.Fatal("the import keeps the data of the evicted tenant")
 		}
 	}
@@ -130,7 +130,7 @@ func TestEviction_EndsStreamsAndFreesTheTenant(t *testing.T) {
 		if schemas == 0 && symbol == 0 && log.Value() == nil {
 			break
 		}
-		if sleep(ctx, time.Millisecond) != nil {
+		if Sleep(ctx, time.Millisecond) != nil {
 			t.Fatalf("%d entries of schemas, the symbol %d and the log %p are left, want none", schemas, symbol, log.Value())
 		}
 	}

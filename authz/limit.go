@@ -105,7 +105,7 @@ func (r *Rights) await(ctx context.Context) error {
 		if delay == 0 {
 			break
 		}
-		if err := sleep(ctx, delay); err != nil {
+		if err := Sleep(ctx, delay); err != nil {
 			return err
 		}
 	}

@@ -359,8 +359,8 @@ func (rs *ReplicaStream) addTupleCount(part *ReplicaPart) {
 	}
 }
 
-// sleep waits for d, which may be negative. It returns an error if ctx has ended by then.
-func sleep(ctx context.Context, d time.Duration) error {
+// Sleep waits for d, which may be negative. It returns an error if ctx has ended by then.
+func Sleep(ctx context.Context, d time.Duration) error {
 	if d > 0 {
 		defer work.Suspend(ctx).Resume(ctx)
 		timer := time.NewTimer(d)

@@ -233,7 +233,7 @@ func (f *replicaFeed) run(ctx context.Context) error {
 			// Nothing has happened. Wake the replicas, so that they check whether the node is fresh.
 			f.publish(nil, nil)
 		}
-		if err := sleep(ctx, time.Until(now.Add(minMessageInterval))); err != nil {
+		if err := Sleep(ctx, time.Until(now.Add(minMessageInterval))); err != nil {
 			return err
 		}
 	}

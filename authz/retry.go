@@ -53,7 +53,7 @@ func (l *openLog) replicate(ctx context.Context, c store.Command) (store.Outcome
 			giveUp = time.Now().Add(maxRetryTime)
 		case effect != admission.Removes || !isFull || time.Now().After(giveUp):
 			return out, err
-		case sleep(ctx, rand.N(retryPause)) != nil: // at random, so that the same commands do not meet again
+		case Sleep(ctx, rand.N(retryPause)) != nil: // at random, so that the same commands do not meet again
 			return out, err
 		}
 	}
@@ -134,7 +134,7 @@ func (l *openLog) retry(ctx context.Context, c store.Command, unknown error) (st
 	if l.service.opts.Retries != nil {
 		defer context.AfterFunc(l.service.opts.Retries, cancel)()
 	}
-	for sleep(ctx, retryPause) == nil {
+	for Sleep(ctx, retryPause) == nil {
 		if out, ok := l.earlierOutcome(&c); ok {
 			return out, nil
 		}

@@ -1,7 +1,6 @@
 package iam
 
 import (
-	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -70,7 +68,7 @@ func (c *change) awaitPrecedence() error {
 	if left == 0 || c.isRemoval() {
 		return nil
 	}
-	return sleep(c.ctx, left)
+	return authz.Sleep(c.ctx, left)
 }
 
 // prepareRetry is called when the commit of the change has failed with conflict, which is the call's conflict with the number
@@ -90,7 +88,7 @@ func (c *change) prepareRetry(conflict error, count int) (isRetried bool, err er
 		// The removal may succeed without the claim, and reports its own errors.
 		_, _ = claim.commit(maintenanceCaller)
 	}
-	return count < maxRemovalAttempts, sleep(c.ctx, rand.N(time.Duration(count)*removalPause))
+	return count < maxRemovalAttempts, authz.Sleep(c.ctx, rand.N(time.Duration(count)*removalPause))
 }
 
 // contested returns the key of the claim for the requirement that has caused a conflict.
@@ -110,15 +108,4 @@ func (c *change) contested(conflict error) (key string, ok bool) {
 		return precedenceKey(rowName(r.Key)), true
 	}
 	return "", false
-}
-
-// sleep waits for d without occupying a processor of the scheduler. It fails if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) error {
-	defer work.Suspend(ctx).Resume(ctx)
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return authz.WorkError(context.Cause(ctx))
-	}
 }
