@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 	_ "time/tzdata" // caveats name time zones, and all nodes must know them, also in an image without files
@@ -44,8 +45,7 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 // execute runs one command line in the given context and environment. It prints any error and returns
 // the exit status.
 func execute(ctx context.Context, env *cli.Env, args []string) int {
-	env.Out = &cli.Escaper{Raw: env.Out}
-	env.Err = &cli.Escaper{Raw: env.Err}
+	env.EscapeStreams()
 	stderr := env.Err
 	root := commands.NewRoot(env)
 	root.SetArgs(args)
@@ -65,7 +65,9 @@ func execute(ctx context.Context, env *cli.Env, args []string) int {
 	case errors.As(err, &status):
 		return int(status)
 	}
-	fmt.Fprintln(stderr, "pemba: "+cli.FormatError(err))
+	// A mistake in an earlier flag keeps --json from being parsed.
+	env.JSON = env.JSON || slices.Contains(args, "--json")
+	cli.PrintFailure(stderr, cli.FormatError(err))
 	var hint *cli.HintError
 	if errors.As(err, &hint) {
 		fmt.Fprintln(stderr, hint.Hint)

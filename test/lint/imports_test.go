@@ -161,6 +161,9 @@ var homes = []home{
 	{"github.com/minio/minio-go", []string{"store/backup", "api/iam"}},         // stores backups in S3, and signs S3 requests in tests
 	{"github.com/spf13/cobra", []string{"cmd"}},
 	{"github.com/spf13/pflag", []string{"cmd"}},
+	{"github.com/fatih/color", []string{"cmd/pemba/internal/cli"}}, // writes colours; Raft's logger needs it anyway
+	{"golang.org/x/term", []string{"cmd/pemba/internal/cli"}},      // finds terminals and their widths
+	{"golang.org/x/text", []string{"cmd/pemba/internal/cli"}},      // knows which characters are wide
 	{"go.yaml.in/yaml", []string{
 		"cmd", "bench", "cmd/pemba/internal/clusterconfig", "dbsync", "validationfile", "iam/iamfile", "test",
 	}},

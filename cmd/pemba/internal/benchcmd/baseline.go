@@ -107,9 +107,23 @@ func noiseText(c *bench.Change) string {
 	return fmt.Sprintf("%.1f %%", 100*c.Noise)
 }
 
+var verdictStyles = map[bench.Verdict]cli.Style{bench.Better: cli.Good, bench.Worse: cli.Bad, bench.TooNoisy: cli.Caution, bench.NoiseUnknown: cli.Caution}
+
+// baselineStyle returns the style of the sentence that baselineSummary returns.
+func baselineStyle(r *bench.Report) cli.Style {
+	switch {
+	case findChange(r, bench.Worse) != nil:
+		return cli.Bad
+	case doubt(r) != "":
+		return cli.Caution
+	}
+	return cli.Good
+}
+
 func baselineTable(r *bench.Report) table {
 	t := table{
 		Title:  "Compared with the baseline",
+		Keys:   3,
 		Header: []string{"operation", "callers", "figure", "baseline", "now", "change", "noise", "verdict"},
 		Legend: "The noise is how much two runs of the same server may differ, judging by the spread of their rounds. Longer rounds reduce it.",
 	}
@@ -124,6 +138,7 @@ func baselineTable(r *bench.Report) table {
 			format = func(share float64) string { return fmt.Sprintf("%.2f %%", 100*share) }
 		}
 		t.add(string(c.Op), count(c.Callers), string(c.Figure), format(c.Before), format(c.After), changeText(c), noiseText(c), string(c.Verdict))
+		t.paint("verdict", verdictStyles[c.Verdict])
 		hasEchoChanged = hasEchoChanged || c.Op.IsEcho() && (c.Verdict == bench.Better || c.Verdict == bench.Worse)
 	}
 	if hasEchoChanged {

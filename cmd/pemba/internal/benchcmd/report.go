@@ -40,7 +40,7 @@ func printText(out io.Writer, report *bench.Report) error {
 	}
 	fmt.Fprintln(out, report.Summary)
 	if text := baselineSummary(report); text != "" {
-		fmt.Fprintln(out, text)
+		cli.Println(out, baselineStyle(report).Text(text))
 	}
 	for _, t := range tables(report) {
 		if err := t.print(out); err != nil {

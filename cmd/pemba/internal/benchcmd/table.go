@@ -1,13 +1,14 @@
 package benchcmd
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
 // A table is one part of a report. The terminal and the web page show the same tables.
@@ -15,14 +16,28 @@ type table struct {
 	Title string
 	// Header names the columns, and each row has one cell for each of them.
 	Header []string
-	Rows   [][]string
+	Rows   [][]cli.Text
+	// Keys is the number of leading columns that identify a row, if there are several. A narrow terminal repeats them.
+	Keys int
 	// Notes are sentences about this measurement.
 	Notes []string
 	// Legend explains the columns. Only the web page shows it.
 	Legend string
 }
 
-func (t *table) add(cells ...string) { t.Rows = append(t.Rows, cells) }
+func (t *table) add(cells ...string) {
+	row := make([]cli.Text, len(cells))
+	for i, cell := range cells {
+		row[i] = cli.Plain.Text(cell)
+	}
+	t.Rows = append(t.Rows, row)
+}
+
+// paint gives a style to the cell of the last row in the named column.
+func (t *table) paint(column string, style cli.Style) {
+	cell := &t.Rows[len(t.Rows)-1][slices.Index(t.Header, column)]
+	*cell = style.Text(cell.String())
+}
 
 func (t *table) note(format string, args ...any) {
 	t.Notes = append(t.Notes, fmt.Sprintf(format, args...))
@@ -30,7 +45,7 @@ func (t *table) note(format string, args ...any) {
 
 func (t *table) dropEmptyColumns() {
 	for i := len(t.Header) - 1; i >= 0; i-- {
-		if slices.ContainsFunc(t.Rows, func(row []string) bool { return row[i] != "" }) {
+		if slices.ContainsFunc(t.Rows, func(row []cli.Text) bool { return row[i].String() != "" }) {
 			continue
 		}
 		t.Header = slices.Delete(t.Header, i, i+1)
@@ -41,15 +56,15 @@ func (t *table) dropEmptyColumns() {
 }
 
 func (t *table) print(out io.Writer) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintf(w, "\n%s\n", t.Title)
-	for _, row := range append([][]string{t.Header}, t.Rows...) {
-		fmt.Fprintf(w, "%s\t\n", strings.Join(row, "\t"))
+	text := cli.Table{Header: t.Header, Keys: max(t.Keys, 1), AlignRight: true}
+	for _, row := range t.Rows {
+		cli.AddRow(&text, row)
 	}
+	err := cmp.Or(cli.Println(out, "\n", cli.Heading.Text(t.Title)), text.Print(out))
 	for _, note := range t.Notes {
-		fmt.Fprintln(w, note)
+		err = cmp.Or(err, cli.Println(out, note))
 	}
-	return w.Flush()
+	return err
 }
 
 // tables returns the tables of a report, without empty rows or columns.
@@ -74,6 +89,7 @@ func hasEcho(r *bench.Report) bool {
 func seriesTable(r *bench.Report) table {
 	t := table{
 		Title: "Results",
+		Keys:  2,
 		Header: []string{
 			"operation", "callers", "requests/s", "items/s", "p50", "p90", "p99", "p99.9", "max", "errors", "allowed", "first p50", "first p99", "relative rate",
 		},
@@ -83,6 +99,9 @@ func seriesTable(r *bench.Report) table {
 	for i := range r.Series {
 		s := &r.Series[i]
 		t.add(seriesRow(s, "")...)
+		if s.Errors() > 0 {
+			t.paint("errors", cli.Bad)
+		}
 		for k := range s.Parts {
 			t.add(seriesRow(&s.Parts[k], "of which ")...)
 		}
@@ -168,6 +187,11 @@ func stepTable(c *bench.Capacity) table {
 	for _, s := range c.Steps {
 		t.add(count(s.Offered), count(s.PerSecond), count(s.Callers),
 			timeText(s.P50), timeText(s.P99), timeText(s.Max), count(s.Refused+s.Failed), outcomes[s.Exceeded])
+		if s.Exceeded == "" {
+			t.paint("outcome", cli.Good)
+		} else {
+			t.paint("outcome", cli.Bad)
+		}
 		if s.Stall != nil {
 			t.note("A run at %s/s got %s.", count(s.Offered), stallText(s.Stall))
 		}
@@ -194,6 +218,7 @@ func trafficTables(r *bench.Report) []table {
 			t.add(c.Permission, count(c.Checks), percent(float64(c.Allowed)/float64(c.Checks)), count(c.Errors), percent(float64(c.Cached)/float64(c.Checks)),
 				timeText(c.P50), timeText(c.P99), timeText(c.Max), fmt.Sprintf("%.1f", c.MeanReads), count(c.MaxReads))
 			if c.Errors > 0 {
+				t.paint("errors", cli.Bad)
 				t.note("%s failed, such as %s", plural(c.Errors, "check"), c.Error)
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"sync"
 	"unicode"
 	"unicode/utf8"
+
+	"golang.org/x/term"
 )
 
 // An Escaper is a writer that escapes control characters and characters that change the direction of
@@ -17,10 +19,42 @@ type Escaper struct {
 	// Raw is the underlying stream. Writes to it are not escaped.
 	Raw io.Writer
 
+	// terminal is Raw if that is a terminal, and otherwise nil.
+	terminal *os.File
+	// wantsColor reports whether the user wants colour on a terminal. It is set if terminal is.
+	wantsColor func() bool
+
 	mu sync.Mutex
 
 	// partialRune holds the first bytes of a character that a later Write will complete. Guarded by mu.
 	partialRune []byte
+}
+
+// EscapeStreams wraps standard output and standard error in Escapers. Each shows colour if it is a terminal, unless
+// NO_COLOR, TERM=dumb or --json is set.
+func (stdio *IO) EscapeStreams() {
+	wantsColor := func() bool { return !stdio.JSON && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb" }
+	for _, stream := range []*io.Writer{&stdio.Out, &stdio.Err} {
+		escaper := &Escaper{Raw: *stream, wantsColor: wantsColor}
+		if file, isFile := escaper.Raw.(*os.File); isFile && isInteractive(file) {
+			escaper.terminal = file
+		}
+		*stream = escaper
+	}
+}
+
+func (e *Escaper) showsColor() bool { return e.terminal != nil && e.wantsColor() }
+
+// width returns the number of columns of the terminal, or 0 if there is none or its size is unknown.
+func (e *Escaper) width() int {
+	if e.terminal == nil {
+		return 0
+	}
+	columns, _, err := term.GetSize(int(e.terminal.Fd()))
+	if err != nil {
+		return 0
+	}
+	return columns
 }
 
 // Data returns the writer for output that programs read back: tuples, IDs, schemas, JSON and CSV. It is
@@ -51,12 +85,7 @@ func isInteractive(stream any) bool {
 		stream = escaper.Raw
 	}
 	file, isFile := stream.(*os.File)
-	if !isFile || !IsTerminal(file) {
-		return false
-	}
-	info, err := file.Stat()
-	null, nullErr := os.Stat(os.DevNull)
-	return err == nil && nullErr == nil && !os.SameFile(info, null)
+	return isFile && IsTerminal(file) && term.IsTerminal(int(file.Fd()))
 }
 
 // Write writes p with everything escaped but printable text, newlines and tabs.
@@ -72,11 +101,31 @@ func (e *Escaper) Write(p []byte) (int, error) {
 		}
 	}
 	e.partialRune = append([]byte(nil), text[end:]...)
-	if _, err := io.WriteString(e.Raw, Escape(strings.ReplaceAll(string(text[:end]), "\r\n", "\n"), "\n\t")); err != nil {
+	if _, err := io.WriteString(e.Raw, escapeLines(string(text[:end]))); err != nil {
 		return 0, err
 	}
 	return len(p), nil
 }
+
+// writeColored escapes each part of text, and then adds its colour. No other code writes a colour.
+func (e *Escaper) writeColored(text Text) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	var b strings.Builder
+	b.WriteString(escapeLines(string(e.partialRune)))
+	e.partialRune = nil
+	for _, s := range text {
+		escaped := escapeLines(s.text)
+		if c := palette[s.style]; c != nil && escaped != "" {
+			escaped = c.Sprint(escaped)
+		}
+		b.WriteString(escaped)
+	}
+	_, err := io.WriteString(e.Raw, b.String())
+	return err
+}
+
+func escapeLines(text string) string { return Escape(strings.ReplaceAll(text, "\r\n", "\n"), "\n\t") }
 
 // Escape replaces control and direction characters, except those in keep, with \uXXXX, which
 // means the same in JSON and YAML strings. Bytes that are not UTF-8 become \xXX.

@@ -31,7 +31,7 @@ const (
 func PrintInterrupted(stderr io.Writer, err error) {
 	var unknown *unknownOutcomeError
 	if errors.As(err, &unknown) {
-		fmt.Fprintln(stderr, "pemba: "+unknown.message)
+		PrintFailure(stderr, unknown.message)
 	}
 	var hint *HintError
 	if errors.As(err, &hint) && hint.OnSignal {

@@ -5,6 +5,17 @@ import pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 // OutcomeFailed is the outcome of a check that ended with an error instead of a decision.
 const OutcomeFailed = "error"
 
+// OutcomeStyle returns the style of a decision. Whatever is neither allowed nor conditional looks like a denial.
+func OutcomeStyle(d pb.Decision) Style {
+	switch d {
+	case pb.Decision_DECISION_ALLOWED:
+		return Good
+	case pb.Decision_DECISION_CONDITIONAL:
+		return Caution
+	}
+	return Bad
+}
+
 // OutcomeName returns the name of a decision, or OutcomeFailed if there is no decision.
 func OutcomeName(d pb.Decision) string {
 	if d == pb.Decision_DECISION_UNSPECIFIED {

@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"os"
 	"time"
 )
 
@@ -24,11 +25,11 @@ type Progress struct {
 // progressInterval is the minimum time between two updates of the line.
 const progressInterval = 200 * time.Millisecond
 
-// NewProgress returns a Progress that writes to standard error, or nil if that is not a terminal.
+// NewProgress returns a Progress that writes to standard error, or nil if that is not a terminal that can rewrite a line.
 // noun says what is counted, in the plural.
 func (stdio *IO) NewProgress(noun string) *Progress {
 	escaper, isEscaped := stdio.Err.(*Escaper)
-	if !isEscaped || !IsTerminal(escaper) {
+	if !isEscaped || !IsTerminal(escaper) || os.Getenv("TERM") == "dumb" {
 		return nil
 	}
 	now := time.Now()
