@@ -40,14 +40,27 @@ definition group {
 }
 `
 
-const secondSchema = "use expiration\n" + firstSchema + `caveat before(hour int, limit int) { hour < limit }
+const secondSchema = "use expiration\nuse chained_arrows\n" + firstSchema + `caveat before(hour int, limit int) { hour < limit }
+definition folder {
+	relation parent: folder
+	relation reader: user
+}
 definition doc {
+	relation folder: folder
 	relation viewer: user | user:* | group#member | user with before | user with expiration
 	relation banned: user
 	relation owner: user
-	permission view = viewer - banned
+	permission _granted = viewer + folder->parent->reader
+	permission view = _granted - banned
 }
 `
+
+// constraints belong to secondSchema.
+const constraints = `{"single": ["doc#owner", "folder#parent"], "acyclic": ["folder#parent"],
+	"never": ["doc: view & banned", "doc: (folder->parent->reader - banned) - view"]}`
+
+// cycle is a tuple that the acyclic relation refuses.
+const cycle = "folder:outer#parent@folder:inner"
 
 // model is an OpenFGA model. Its parameter is the name of the only relation.
 const model = `{"schema_version": "1.1", "type_definitions": [{"type": "user"}, {"type": "doc", "relations": {%[1]q: {"this": {}}},
@@ -130,8 +143,7 @@ func (c *content) note(fact string, value any) {
 func (c *content) writeTuples(tenant string) {
 	c.send(createTenant, `{"name": %q}`, tenant)
 	c.send("/pemba.v1.SchemaService/WriteSchema", `{"tenant": %q, "schema": %q}`, tenant, firstSchema)
-	c.send("/pemba.v1.SchemaService/WriteSchema", `{"tenant": %q, "schema": %q, "constraints": {"single": ["doc#owner"], "never": ["doc: view & banned"]}}`,
-		tenant, secondSchema)
+	c.send("/pemba.v1.SchemaService/WriteSchema", `{"tenant": %q, "schema": %q, "constraints": %s}`, tenant, secondSchema, constraints)
 	c.ask("/pemba.v1.SchemaService/ReadSchema", `{"tenant": %q, %s}`, tenant, latest)
 	c.ask("/pemba.v1.SchemaService/SchemaHistory", `{"tenant": %q, %s}`, tenant, latest)
 
@@ -144,6 +156,10 @@ func (c *content) writeTuples(tenant string) {
 		change("CREATE", "doc:memo#viewer@user:expiring[expiration:2200-01-01T00:00:00Z]"),
 		change("CREATE", "doc:memo#viewer@user:expired[expiration:"+expiry.UTC().Format(time.RFC3339Nano)+"]"),
 		change("CREATE", "doc:memo#owner@user:ann"),
+		change("CREATE", "doc:memo#folder@folder:inner"),
+		change("CREATE", "folder:inner#parent@folder:outer"),
+		change("CREATE", "folder:outer#reader@user:chained"),
+		change("CREATE", "folder:inner#reader@user:unchained"),
 		change("CREATE", "doc:public#viewer@user:*"),
 		change("CREATE", "doc:public#banned@user:replaced"))
 	after := c.write(tenant, fmt.Sprintf(`"preconditions": [{"tuplesMatch": {"type": "doc", "id": "memo"}}, {"tuplesAbsent": {"type": "doc", "id": "none"}},
@@ -157,7 +173,7 @@ func (c *content) writeTuples(tenant string) {
 	<-time.After(time.Until(expiry))
 
 	atLeast := `"consistency": {"atLeast": "` + after + `"}`
-	for _, user := range []string{"ann", "deleted", "synced", "caveat", "expiring", "expired"} {
+	for _, user := range []string{"ann", "deleted", "synced", "caveat", "expiring", "expired", "chained", "unchained"} {
 		c.ask(checkPath, "%s", question(tenant, "doc:memo", user, atLeast))
 	}
 	for _, user := range []string{"banned", "replaced"} {
@@ -167,6 +183,7 @@ func (c *content) writeTuples(tenant string) {
 		c.ask(checkPath, "%s", question(tenant, "doc:memo", "caveat", fmt.Sprintf(`"contextJson": "{\"hour\": %d}", %s`, hour, latest)))
 	}
 	c.refuse(tenant, "", change("TOUCH", "doc:memo#owner@user:second"))
+	c.refuse(tenant, "", change("TOUCH", cycle))
 	c.refuse(tenant, "", change("CREATE", "doc:memo#viewer@user:ann"))
 	for _, precondition := range []string{
 		`"tuplesMatch": {"type": "doc", "id": "none"}`,
@@ -176,6 +193,7 @@ func (c *content) writeTuples(tenant string) {
 		c.refuse(tenant, "{"+precondition+"}", change("TOUCH", "doc:memo#viewer@user:refused"))
 	}
 	c.ask(write, `{"tenant": %q, "updates": [%s]}`, tenant, change("TOUCH", "doc:memo#owner@user:second")) // The relation is single.
+	c.ask(write, `{"tenant": %q, "updates": [%s]}`, tenant, change("TOUCH", cycle))
 	c.ask(read, `{"tenant": %q, "filter": {"type": "doc"}, %s}`, tenant, latest)
 	c.askHistory(checkPath, "%s", question(tenant, "doc:memo", "deleted", `"consistency": {"exactly": "`+before+`"}`))
 	c.askHistory("/pemba.v1.TupleService/ReadChanges", `{"tenant": %q, "from": %q, "to": %q}`, tenant, before, after)
@@ -187,8 +205,15 @@ func (c *content) writeTuples(tenant string) {
 // syncFault is the fault that each sync has reported.
 const syncFault = "a row has no ID"
 
+// writeSync writes a sync that manages one shape, and has had another one taken away. Its maximum age is 100 years.
 func (c *content) writeSync(tenant string) {
-	answer := c.send("/pemba.v1.SyncService/RegisterSync", `{"tenant": %q, "name": "staff", "shapes": ["group#member@user"], "source": "hr"}`, tenant)
+	register := func() document {
+		return c.send("/pemba.v1.SyncService/RegisterSync", `{"tenant": %q, "name": "staff", "source": "hr", "maxAge": "3153600000s",
+			"shapes": ["group#member@user", "folder#reader@user"], "queries": [{"shape": "group#member@user", "hasRelation": true}]}`, tenant)
+	}
+	register()
+	c.send("/pemba.v1.SyncService/ReleaseSync", `{"tenant": %q, "name": "staff", "shapes": ["folder#reader@user"]}`, tenant)
+	answer := register()
 	fence := func(sequence int) string {
 		return fmt.Sprintf(`"sync": {"name": "staff", "registration": %q, "sequence": %d}`, answer["registration"], sequence)
 	}
@@ -227,7 +252,7 @@ func (c *content) writeStore(id string) {
 	c.askHistory(fmt.Sprint(path, "/changes?continuation_token=", position), "")
 }
 
-// writeIAM writes an account with a custom role and two API keys, one of which it deletes again.
+// writeIAM writes an account with a custom role, scopes and two API keys, one of which it deletes again.
 func (c *content) writeIAM(name string) {
 	const granted, other = "resource-manager.folders.get", "resource-manager.folders.delete"
 	folder := c.facts["folder"]
@@ -243,6 +268,9 @@ func (c *content) writeIAM(name string) {
 		}
 		c.ask(authenticate, `{"apiKey": %q, %s}`, created["secret"], latest)
 	}
+
+	c.send("/pemba.iam.v1.AdminService/SetAccountScopes", `{"serviceAccountId": %q, "scopes": ["check"], "tenants": [%q, "_iam"]}`, account, name)
+	c.ask("/pemba.iam.v1.AdminService/ListAccountScopes", `{"organizationId": %q}`, c.facts["organization"])
 
 	c.ask("/pemba.iam.v1.AdminService/GetRole", `{"roleId": %q}`, role)
 	for _, permission := range []string{granted, other} {

@@ -10,6 +10,7 @@
 //	formats.txt    the version of each format, and a digest of the database's SQL
 //	reasons.txt    the reasons of errors, with their status codes
 //	api.binpb.gz   the image of the API, for "buf breaking"
+//	entry.bin      an entry of the log with the fields that the zip files lack
 //	raft.zip       the data directories of three members and a removed one, a plain archive and an encrypted one
 //	database.zip   a plain SQL dump of the database's tables
 //

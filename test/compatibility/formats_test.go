@@ -10,7 +10,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
 	"github.com/pemba-authz/pemba/proto/apierr"
+	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
@@ -100,6 +104,22 @@ func TestReasons_StayWithTheirCodes(t *testing.T) {
 			if !slices.Contains(current, want) {
 				t.Errorf("got no reason and code %q, want it to stay, because clients of %s may test for it", want, filepath.Base(dir))
 			}
+		}
+	}
+}
+
+// admittedEntry has the fields for package admission, which the logs of the fixtures lack because their nodes have no keys and enough room.
+var admittedEntry = store.Entry{Commands: []store.Command{{
+	Kind: store.KindWrite, Tenant: "shop", Actor: "key", Limit: 1 << 20, Revokes: true, IsPrepaid: true, MaxTenants: 3,
+	Records: []store.RecordUpdate{{Key: "old", Delete: true}},
+}}}
+
+func TestEntries_KeepTheFieldsForAdmission(t *testing.T) {
+	for _, dir := range versions() {
+		got, err := store.DecodeEntry([]byte(readFile(t, dir, "entry.bin")))
+		harness.NoError(t, err)
+		if diff := cmp.Diff(admittedEntry, got, cmpopts.EquateEmpty()); diff != "" {
+			t.Errorf("%s: got another entry than was written (-want +got):\n%s", dir, diff)
 		}
 	}
 }

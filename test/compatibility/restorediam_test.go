@@ -95,8 +95,9 @@ func (r restored) testEndedTokens() {
 	}
 
 	token := harness.Must(r.newToken("valid"))
-	_, _, err := r.iam.TokenRights(token)
+	_, rights, err := r.iam.TokenRights(token)
 	r.wantReason("new token of an account with scopes", err, accepted)
+	r.wantEqual("token reaches its tenant, but not the IAM", err == nil && rights.Reaches("shop") && !rights.Reaches(iam.Tenant), true)
 	_, err = r.iam.RevokeToken(ctx, &iam.Call{}, token)
 	r.wantReason("revocation of a new token", err, accepted)
 	_, err = r.iam.Authenticate(ctx, token, atLatest)

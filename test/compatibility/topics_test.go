@@ -26,6 +26,7 @@ import (
 // laterTopics ask about what the old archive lacks.
 var laterTopics = []topic{
 	{"constraints", restored.testConstraints},
+	{"sync queries", restored.testSyncQueries},
 	{"sync report", restored.testSyncReport},
 	{"master key", restored.testMasterKey},
 }
@@ -95,10 +96,18 @@ func (r restored) testTokens() {
 func (r restored) testConstraints() {
 	for _, tenant := range []string{"shop", "copy"} {
 		r.wantReason(tenant+": second owner", r.touch(tenant, authz.WriteRequest{}, "doc:memo#owner@user:second"), apierr.SingleRelation)
-		withoutBan := authz.WriteSchemaRequest{Source: strings.Replace(secondSchema, "viewer - banned", "viewer + banned", 1)}
+		r.wantReason(tenant+": cycle of folders", r.touch(tenant, authz.WriteRequest{}, cycle), apierr.AcyclicRelation)
+		withoutBan := authz.WriteSchemaRequest{Source: strings.Replace(secondSchema, "_granted - banned", "_granted + banned", 1)}
 		_, _, err := testnode.Tenant(r.t, r.authz, tenant).Schemas().Write(r.t.Context(), tester, withoutBan)
 		r.wantReason(tenant+": schema that breaks the invariant", err, apierr.ConstraintBroken)
 	}
+}
+
+// A value in each row chooses the sync's relation, so no schema may let that relation take access away.
+func (r restored) testSyncQueries() {
+	source := strings.Replace(secondSchema, "relation member: user", "relation member: user\nrelation guest: user\npermission outsider = guest - member", 1)
+	_, _, err := testnode.Tenant(r.t, r.authz, "shop").Schemas().Write(r.t.Context(), tester, authz.WriteSchemaRequest{Source: source})
+	r.wantReason("schema that subtracts the sync's relation", err, apierr.SchemaBreaksSync)
 }
 
 func (r restored) testSyncReport() {

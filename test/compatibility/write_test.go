@@ -33,6 +33,7 @@ func TestWriteFixtures(t *testing.T) {
 	}
 	writeFile(t, *target, "formats.txt", strings.Join(currentFormats(t), "\n"))
 	writeFile(t, *target, "reasons.txt", strings.Join(currentReasons(), "\n"))
+	harness.NoError(t, os.WriteFile(filepath.Join(*target, "entry.bin"), admittedEntry.Append(nil), 0o644))
 	writeRaft(t, *target)
 	writeDatabase(t, *target)
 }
