@@ -24,6 +24,7 @@ const (
 	typeScriptTutorial = "../../docs/start/typescript.md"
 	pythonTutorial     = "../../docs/start/python.md"
 	schemaReference    = "../../docs/reference/schema.md"
+	homePage           = "../../docs/index.md"
 )
 
 // clientPages lists the pages whose commands need the packages of the clients for TypeScript and Python.
@@ -260,7 +261,7 @@ func TestDocs_IndexHasEachPageOnce(t *testing.T) {
 	index := harness.ReadFile(t, "../../docs/README.md")
 	for _, page := range pages(t) {
 		name := strings.TrimPrefix(page, "../../docs/")
-		if n := strings.Count(index, "]("+name+")"); n != 1 && name != "README.md" {
+		if n := strings.Count(index, "]("+name+")"); n != 1 && name != "README.md" && page != homePage {
 			t.Errorf("docs/README.md links to %s %d times, want once", name, n)
 		}
 	}
@@ -270,7 +271,7 @@ func TestDocs_IndexHasEachPageOnce(t *testing.T) {
 func TestDocs_StaySmall(t *testing.T) {
 	const maxPages, maxReadmeWords = 55, 1100
 	handWritten := slices.DeleteFunc(pages(t), func(page string) bool {
-		return strings.Contains(page, "/reference/") && strings.Contains(harness.ReadFile(t, page), "generates this page")
+		return page == homePage || strings.Contains(page, "/reference/") && strings.Contains(harness.ReadFile(t, page), "generates this page")
 	})
 	if len(handWritten) > maxPages {
 		t.Errorf("got %d hand-written pages in docs, want at most %d", len(handWritten), maxPages)

@@ -4,32 +4,42 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { defineConfig } from "vitepress";
-import { checkLinks, docs, linkToSite, repository, root, sidebar, slugify } from "./pages.js";
+import { checkHosts, contentSecurityPolicy } from "./hosts.js";
+import { pictures } from "./pictures.js";
+import { checkLinks, docs, index, linkToSite, repository, root, sidebar, slugify } from "./pages.js";
+import terminal from "./terminal.js";
 import zed from "./zed.js";
 
 const icon = "data:image/svg+xml," + encodeURIComponent(readFileSync(join(root, "api/console/web/public/icon.svg"), "utf8"));
 
 export default defineConfig({
   title: "pemba",
-  description: "The documentation of pemba, an authorization service.",
-  head: [["link", { rel: "icon", href: icon }]],
+  description: "pemba is an authorization service in one binary. It also speaks the APIs of OpenFGA and SpiceDB.",
+  head: [
+    ["meta", { "http-equiv": "Content-Security-Policy", content: contentSecurityPolicy }],
+    ["link", { rel: "icon", href: icon }],
+  ],
+  useWebFonts: false,
   // SITE_BASE is the path at which the site is served, such as /pemba/.
   base: process.env.SITE_BASE || "/",
   srcDir: docs,
   outDir: join(root, "bin/site"),
   cacheDir: join(root, "bin/site-cache"),
-  rewrites: { "README.md": "index.md" },
+  rewrites: { [index.file]: index.page },
   metaChunk: true,
-  buildEnd: checkLinks,
+  buildEnd(config) {
+    checkLinks(config);
+    checkHosts(config);
+  },
 
   markdown: {
     anchor: { slugify },
     attrs: { disable: true },
-    languages: [zed],
+    languages: [zed, terminal],
     languageAlias: { haproxy: "ini" },
     theme: { light: "github-light-default", dark: "github-dark-default" },
     config(md) {
-      md.use(linkToSite);
+      md.use(linkToSite).use(pictures);
       // An ID such as user:id:7 has no emoji in it.
       md.disable("emoji");
       // The pages are plain Markdown, so two braces are not an expression of Vue.
@@ -55,6 +65,7 @@ export default defineConfig({
       },
     },
     nav: [
+      { text: "Documentation", link: index.link, activeMatch: "^/(?!$|index)" },
       { text: "Examples", link: `${repository}/tree/main/examples` },
       { text: "Source", link: repository },
     ],

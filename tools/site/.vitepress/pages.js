@@ -8,36 +8,23 @@ export const repository = "https://github.com/pemba-authz/pemba";
 export const root = fileURLToPath(new URL("../../..", import.meta.url));
 export const docs = join(root, "docs");
 
-// sections has the title of each folder of docs/, in the order of the navigation.
-const sections = {
-  ".": "Basics",
-  start: "Get started",
-  model: "Model",
-  guides: "Guides",
-  migrate: "Migrate",
-  iam: "IAM",
-  operate: "Operate",
-  reference: "Reference",
-};
+// The home page is docs/index.md. So the index, which GitHub shows for the folder, has another name on the site.
+export const index = { file: "README.md", page: "contents.md", link: "/contents" };
 
-const filesIn = (dir, extension) => readdirSync(dir, { recursive: true }).filter((name) => name.endsWith(extension));
+export const filesIn = (dir, extension) => readdirSync(dir, { recursive: true }).filter((name) => name.endsWith(extension));
 
-// sidebar lists every page under its folder, by its title. Pages are in the order in which docs/README.md links to
-// them. It throws if a page would be missing from either.
+// sidebar returns a group for each section of the index, with the pages that the section links to. It throws if the
+// index lacks a page.
 export function sidebar() {
-  const home = readFileSync(join(docs, "README.md"), "utf8");
-  const pages = filesIn(docs, ".md").filter((page) => page !== "README.md");
-  const position = (page) => home.indexOf(`](${page}`);
-  for (const page of pages) {
-    if (position(page) < 0) throw new Error(`docs/README.md has no link to ${page}`);
-    if (!sections[dirname(page)]) throw new Error(`the folder of docs/${page} has no title in tools/site/.vitepress/pages.js`);
+  const unlisted = new Set(filesIn(docs, ".md").filter((page) => page !== index.file && page !== "index.md"));
+  const groups = [];
+  for (const section of readFileSync(join(docs, index.file), "utf8").split("\n## ").slice(1)) {
+    const linked = [...section.matchAll(/\]\(([^)#]+\.md)\)/g)].map(([, page]) => page);
+    const items = linked.filter((page) => unlisted.delete(page)).map((page) => ({ text: titleOf(page), link: "/" + page.replace(/\.md$/, "") }));
+    if (items.length > 0) groups.push({ text: section.split("\n")[0], collapsed: groups.length > 0, items });
   }
-  pages.sort((a, b) => position(a) - position(b));
-  return Object.entries(sections).map(([folder, text]) => ({
-    text,
-    collapsed: folder !== ".",
-    items: pages.filter((page) => dirname(page) === folder).map((page) => ({ text: titleOf(page), link: "/" + page.replace(/\.md$/, "") })),
-  }));
+  if (unlisted.size > 0) throw new Error(`no section of docs/${index.file} links to ${[...unlisted].join(", ")}`);
+  return groups;
 }
 
 function titleOf(page) {
@@ -58,7 +45,7 @@ export function slugify(heading) {
 const deadLinks = new Set();
 
 // linkToSite is a plugin of markdown-it. It points links that leave docs/ to the repository, and links to
-// docs/README.md to the home page.
+// docs/README.md to the index.
 export function linkToSite(md) {
   const render = md.renderer.rules.link_open;
   md.renderer.rules.link_open = (tokens, i, options, env, self) => {
@@ -75,7 +62,7 @@ function siteLink(href, page) {
     deadLinks.add(`${relative(docs, page)}: ${href}`);
     return "#";
   }
-  if (target === join(docs, "README.md")) return "/" + anchor;
+  if (target === join(docs, index.file)) return index.link + anchor;
   if (target.startsWith(docs + "/") && target.endsWith(".md")) return href;
   return `${repository}/${statSync(target).isDirectory() ? "tree" : "blob"}/main/${relative(root, target)}${anchor}`;
 }

@@ -1,4 +1,5 @@
-// The default theme, with the fonts of the reader's system.
+// The default theme. Its font is among the files of the site.
 import "./style.css";
+import "./home.css";
 
-export { default } from "vitepress/theme-without-fonts";
+export { default } from "vitepress/theme";
