@@ -34,13 +34,15 @@ type snapshot struct {
 	id     string
 	schema string
 
-	// position is where the changes after the snapshot begin, in the source's own format.
-	position string
-	tuples   iter.Seq2[tuple.Tuple, error]
+	tuples iter.Seq2[tuple.Tuple, error]
 
-	// store and copyModels are set if the source is an OpenFGA store. copyModels writes the models
-	// to the tenant, and returns descriptions of the models that pemba refuses.
+	// position is the revision of a SpiceDB's snapshot.
+	position string
+
+	// The other fields are set if the source is an OpenFGA store. log has the changes after the snapshot.
+	// copyModels writes the models to the tenant, and returns descriptions of the models that pemba refuses.
 	store      *pb.Store
+	log        *changeLog
 	copyModels func(ctx context.Context, restoring bool) (refused []string, err error)
 }
 

@@ -18,6 +18,8 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -158,12 +160,12 @@ func (c *openFGAClient) assertions(ctx context.Context, store, model string) ([]
 	return reply.GetAssertions(), err
 }
 
-// read visits all tuples of a store. The store may change between two pages.
-func (c *openFGAClient) read(ctx context.Context, store string, visit func(tuple.Tuple) error) error {
+// read visits the tuples of a store that match filter, or all if it is nil. The store may change between two pages.
+func (c *openFGAClient) read(ctx context.Context, store string, filter *fga.ReadRequestTupleKey, visit func(tuple.Tuple) error) error {
 	return eachPage(func(token string) (string, error) {
 		page := &fga.ReadResponse{}
 		request := &fga.ReadRequest{
-			PageSize: wrapperspb.Int32(openFGAPageSize), ContinuationToken: token, Consistency: fga.ConsistencyPreference_HIGHER_CONSISTENCY,
+			TupleKey: filter, PageSize: wrapperspb.Int32(openFGAPageSize), ContinuationToken: token, Consistency: fga.ConsistencyPreference_HIGHER_CONSISTENCY,
 		}
 		if err := c.call(ctx, "/stores/"+store+"/read", request, page); err != nil {
 			return "", err
@@ -181,24 +183,27 @@ func (c *openFGAClient) read(ctx context.Context, store string, visit func(tuple
 	})
 }
 
-// changes visits the pages of a store's change log after a token, up to and including the first empty
-// page. It returns the token after the last page that was visited successfully, also with an error.
-func (c *openFGAClient) changes(ctx context.Context, store, token string, visit func([]*fga.TupleChange) error) (string, error) {
-	for {
-		page := &fga.ReadChangesResponse{}
-		if err := c.call(ctx, pagePath("/stores/"+store+"/changes", token), nil, page); err != nil {
-			return token, err
-		}
-		if err := visit(page.GetChanges()); err != nil {
-			return token, err
-		}
-		if next := page.GetContinuationToken(); next != "" {
-			token = next
-		}
-		if len(page.GetChanges()) == 0 {
-			return token, nil
-		}
+// current returns the update that gives a tuple the state that it has in the store now.
+func (c *openFGAClient) current(ctx context.Context, store string, key *fga.TupleKey) (bulk.Update, error) {
+	wanted, err := tupleOfKey(&fga.TupleKey{Object: key.GetObject(), Relation: key.GetRelation(), User: key.GetUser()})
+	if err != nil {
+		return bulk.Update{}, err
 	}
+	update := bulk.Update{Op: client.Delete, Tuple: wanted}
+	filter := &fga.ReadRequestTupleKey{Object: key.GetObject(), Relation: key.GetRelation(), User: key.GetUser()}
+	err = c.read(ctx, store, filter, func(t tuple.Tuple) error {
+		if t.Key() == wanted.Key() {
+			update = bulk.Update{Op: client.Touch, Tuple: t}
+		}
+		return nil
+	})
+	return update, err
+}
+
+// changes returns the page of a store's change log that follows a token.
+func (c *openFGAClient) changes(ctx context.Context, store, token string) (*fga.ReadChangesResponse, error) {
+	page := &fga.ReadChangesResponse{}
+	return page, c.call(ctx, pagePath("/stores/"+store+"/changes", token), nil, page)
 }
 
 func tupleOfKey(key *fga.TupleKey) (t tuple.Tuple, err error) {

@@ -1,9 +1,9 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -21,8 +21,13 @@ import (
 	"github.com/pemba-authz/pemba/schema/openfga"
 )
 
-// pollInterval is the pause after a poll has found the end of a store's changes.
-const pollInterval = 250 * time.Millisecond
+const (
+	// pollInterval is the pause after a poll has found the end of a store's changes.
+	pollInterval = 250 * time.Millisecond
+
+	// maxPollTime is how long a poll collects changes before they are applied.
+	maxPollTime = time.Second
+)
 
 // openFGASource is the source for one OpenFGA store. A store has several models, and may have tuples
 // that none of them allows, so the source writes to the cluster with TenantService.ImportStore.
@@ -60,9 +65,10 @@ func (s *openFGASource) close() {
 // snapshot reads the store. The tuples of the previous snapshot become unreadable.
 func (s *openFGASource) snapshot(ctx context.Context) (*snapshot, error) {
 	s.close()
-	s.tuples = &openFGATuples{client: s.client, store: s.store.GetId()}
+	log := &changeLog{client: s.client, store: s.store.GetId(), recent: map[changedTuple]recentTuple{}}
+	s.tuples = &openFGATuples{client: s.client, store: s.store.GetId(), log: log}
 	if position := s.watchPosition.Load(); position != nil {
-		s.tuples.position = *position
+		log.position = *position
 	}
 	if err := s.tuples.load(ctx, s.reporter.NewCounter("tuples read")); err != nil {
 		return nil, err
@@ -72,7 +78,7 @@ func (s *openFGASource) snapshot(ctx context.Context) (*snapshot, error) {
 		return nil, err
 	}
 	state := &snapshot{
-		id: "openfga", position: s.tuples.position, tuples: s.tuples.all,
+		id: "openfga", log: log, tuples: s.tuples.all,
 		store: &pb.Store{Name: s.store.GetName(), CreateTime: s.store.GetCreatedAt()},
 		copyModels: func(ctx context.Context, restoring bool) ([]string, error) {
 			refused, err := s.copyModels(ctx, models, restoring)
@@ -162,7 +168,6 @@ func (s *openFGASource) importStore(ctx context.Context, r *pb.ImportStoreReques
 // watch polls the store. When it sees a new model, it visits an empty list of changes, so that apply
 // is called and copies the model.
 func (s *openFGASource) watch(ctx context.Context, state *snapshot, visit func([]bulk.Update) error) error {
-	position := state.position
 	var newestModel string
 	var isDisconnected bool
 	for {
@@ -172,8 +177,12 @@ func (s *openFGASource) watch(ctx context.Context, state *snapshot, visit func([
 			s.hasNewModel.Store(true)
 			err = visit(nil)
 		}
+		isAtEnd := false
 		if err == nil {
-			position, err = s.poll(ctx, position, visit)
+			isAtEnd, err = s.poll(ctx, state.log, visit)
+		}
+		if err == nil {
+			err = state.log.recheck(ctx, visit)
 		}
 		switch {
 		case err != nil && !isSourceUnavailable(err):
@@ -182,6 +191,9 @@ func (s *openFGASource) watch(ctx context.Context, state *snapshot, visit func([
 			s.reporter.Retrying(err)
 		}
 		isDisconnected = err != nil
+		if !isDisconnected && !isAtEnd {
+			continue
+		}
 		if !pause(ctx, pollInterval) {
 			return ctx.Err()
 		}
@@ -193,29 +205,29 @@ func (s *openFGASource) watch(ctx context.Context, state *snapshot, visit func([
 	}
 }
 
-// poll visits the changes after a position, and returns the position after them. A page may end in
-// the middle of a transaction, so poll visits up to a whole batch of changes together.
-func (s *openFGASource) poll(ctx context.Context, position string, visit func([]bulk.Update) error) (string, error) {
+// poll visits the new changes in log, and reports whether it has reached the end. A page may end in the middle of
+// a transaction, so poll visits up to a whole batch of changes together. Under a steady stream of writes, no page is
+// empty, so poll also returns after maxPollTime.
+func (s *openFGASource) poll(ctx context.Context, log *changeLog, visit func([]bulk.Update) error) (isAtEnd bool, err error) {
 	var pending []bulk.Update
-	next, err := s.client.changes(ctx, s.store.GetId(), position, func(page []*fga.TupleChange) error {
+	for start := time.Now(); !isAtEnd && len(pending) < batchSize && time.Since(start) < maxPollTime; {
+		var page []*fga.TupleChange
+		if page, err = log.next(ctx); err != nil {
+			break
+		}
 		changes, err := updatesOfChanges(page)
 		if err != nil {
-			return err
+			return false, err
 		}
 		pending = append(pending, changes...)
-		isLastPage := len(page) == 0
-		if len(pending) >= batchSize || (isLastPage && len(pending) > 0) {
-			err = visit(pending)
-			pending = nil
-		}
-		return err
-	})
-	// The next poll begins after these changes, so they must not be dropped.
-	if len(pending) > 0 && isSourceUnavailable(err) {
-		err = errors.Join(err, visit(pending))
+		isAtEnd = len(page) == 0
 	}
-	s.watchPosition.Store(&next)
-	return next, err
+	// The next poll begins after these changes, so they must not be dropped, even after an error.
+	if len(pending) > 0 {
+		err = cmp.Or(visit(pending), err)
+	}
+	s.watchPosition.Store(new(log.position))
+	return isAtEnd, err
 }
 
 func updatesOfChanges(page []*fga.TupleChange) ([]bulk.Update, error) {

@@ -23,8 +23,8 @@ type openFGATuples struct {
 	client *openFGAClient
 	store  string
 
-	// position is a continuation token of the change log. It is empty at the beginning of the log.
-	position string
+	// log is the store's change log. After load, the tuples include all changes that it has read.
+	log *changeLog
 
 	// spooled holds the tuples that the read has returned, encoded by package gob. release frees it,
 	// and is nil until spooled is set.
@@ -38,11 +38,10 @@ type openFGATuples struct {
 	written []tuple.Tuple
 }
 
-// load reads the tuples, and moves the position to the end of the change log.
+// load reads the tuples, and reads to the end of the change log.
 func (o *openFGATuples) load(ctx context.Context, counter Counter) (err error) {
 	// Skip to the end of the change log, so that only the changes during the read become corrections.
-	o.position, err = o.client.changes(ctx, o.store, o.position, func([]*fga.TupleChange) error { return nil })
-	if err != nil {
+	if err := o.log.read(ctx, func([]*fga.TupleChange) error { return nil }); err != nil {
 		return err
 	}
 	if err := o.spool(ctx, counter); err != nil {
@@ -65,7 +64,7 @@ func (o *openFGATuples) spool(ctx context.Context, counter Counter) (err error) 
 		buffer := bufio.NewWriter(w)
 		encoder := gob.NewEncoder(buffer)
 		var count int64
-		err := o.client.read(ctx, o.store, func(t tuple.Tuple) error {
+		err := o.client.read(ctx, o.store, nil, func(t tuple.Tuple) error {
 			count++
 			counter.Show(count)
 			return encoder.Encode(t)
@@ -80,7 +79,7 @@ func (o *openFGATuples) spool(ctx context.Context, counter Counter) (err error) 
 // applyChanges adds the changes up to the end of the change log to the corrections, and reports whether
 // one of them was a deletion.
 func (o *openFGATuples) applyChanges(ctx context.Context) (hasDeletion bool, err error) {
-	o.position, err = o.client.changes(ctx, o.store, o.position, func(page []*fga.TupleChange) error {
+	err = o.log.read(ctx, func(page []*fga.TupleChange) error {
 		updates, err := updatesOfChanges(page)
 		for _, u := range updates {
 			if u.Op == client.Delete {
@@ -107,7 +106,7 @@ func (o *openFGATuples) addSkipped(ctx context.Context) (isIncomplete bool, err 
 		known[hash(t.Key())] = true
 	}
 	var unknown []tuple.Tuple
-	err = o.client.read(ctx, o.store, func(t tuple.Tuple) error {
+	err = o.client.read(ctx, o.store, nil, func(t tuple.Tuple) error {
 		if !known[hash(t.Key())] {
 			unknown = append(unknown, t)
 		}
