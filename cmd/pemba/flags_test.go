@@ -57,6 +57,10 @@ func TestFlags_TakeTheSameInEveryCommand(t *testing.T) {
 			if f.Name == "filter" && cmd.Name() == "review" {
 				this.value = "FILTER"
 			}
+			// --against names what a command compares with: an earlier review, or another server.
+			if f.Name == "against" && cmd.Name() == "bench" {
+				this.value = "FILE"
+			}
 			// A command follows the server that it already knows. A node must be told which cluster to follow.
 			if f.Name == "follow" && cmd.Flags().Lookup("listen") != nil {
 				return

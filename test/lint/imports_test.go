@@ -22,6 +22,7 @@ const everything = "*"
 var plan = []row{
 	{"cmd/pemba/internal/cli", 9, []string{everything}},
 	{"cmd/pemba/internal/migrate", 9, []string{"client", "authz", "internal/system", "proto", "schema", "store", "tuple"}},
+	{"cmd/pemba/internal/trial", 9, []string{"audit", "bench", "client", "tuple"}},
 	{"cmd/pemba/internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
 	{"cmd/pemba/internal/dbcheck", 9, []string{"pglog", "store", "internal/pgconnect"}},
 	{"cmd/pemba/internal/datacmd", 9, []string{everything, "cmd/pemba/internal/cli", "cmd/pemba/internal/migrate"}},
@@ -30,7 +31,7 @@ var plan = []row{
 	{"cmd/pemba/internal/schemacmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd/pemba/internal/opscmd", 9, []string{everything, "cmd/pemba/internal/cli", "cmd/pemba/internal/clusterconfig", "cmd/pemba/internal/dbcheck"}},
 	{"cmd/pemba/internal/iamcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
-	{"cmd/pemba/internal/benchcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/benchcmd", 9, []string{everything, "cmd/pemba/internal/cli", "cmd/pemba/internal/trial"}},
 	{"cmd", 9, []string{everything}},
 	{"bench", 9, []string{everything, "graph/oracle"}}, // benchmarks verify their answers with the oracle
 	{"examples", 9, []string{everything}},

@@ -1,7 +1,7 @@
 package benchcmd
 
 import (
-	_ "embed"
+	"embed"
 	"html/template"
 	"strings"
 
@@ -9,23 +9,29 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
-//go:embed page.html
-var pageTemplate string
+// templates holds the pages of a measurement and of a trial, and the parts that they share.
+//
+//go:embed page.html trial.html parts.html
+var templates embed.FS
 
-// writePage writes the report as a self-contained HTML page.
+// writePage writes the report of a measurement as a page.
 func writePage(file string, report *bench.Report) error {
-	layout, err := template.New("page").Parse(pageTemplate)
-	if err != nil {
-		return err
-	}
-	var page strings.Builder
-	err = layout.Execute(&page, struct {
+	return renderPage(file, "page.html", struct {
 		*bench.Report
 		Baseline string
 		Figures  []figure
 		Tables   []table
 	}{report, baselineSummary(report), figures(report), tables(report)})
+}
+
+// renderPage writes the template with the given name as a self-contained HTML page.
+func renderPage(file, name string, data any) error {
+	layout, err := template.ParseFS(templates, name, "parts.html")
 	if err != nil {
+		return err
+	}
+	var page strings.Builder
+	if err := layout.Execute(&page, data); err != nil {
 		return err
 	}
 	return cli.ReplaceFile(file, page.String())

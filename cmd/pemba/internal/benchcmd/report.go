@@ -26,7 +26,7 @@ func printReport(stdio *cli.IO, o *benchOptions, report *bench.Report) error {
 	return cmp.Or(printText(stdio.Out, report), outErr, pageErr)
 }
 
-func writeJSON(file string, report *bench.Report) error {
+func writeJSON(file string, report any) error {
 	data, err := json.MarshalIndent(report, "", "  ")
 	if err != nil {
 		return err

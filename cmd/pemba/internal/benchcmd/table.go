@@ -19,6 +19,8 @@ type table struct {
 	Rows   [][]cli.Text
 	// Keys is the number of leading columns that identify a row, if there are several. A narrow terminal repeats them.
 	Keys int
+	// TextColumns is the number of these columns that have long texts, which a terminal aligns to the left.
+	TextColumns int
 	// Notes are sentences about this measurement.
 	Notes []string
 	// Legend explains the columns. Only the web page shows it.
@@ -56,7 +58,7 @@ func (t *table) dropEmptyColumns() {
 }
 
 func (t *table) print(out io.Writer) error {
-	text := cli.Table{Header: t.Header, Keys: max(t.Keys, 1), AlignRight: true}
+	text := cli.Table{Header: t.Header, Keys: max(t.Keys, 1), AlignRight: true, TextColumns: t.TextColumns}
 	for _, row := range t.Rows {
 		cli.AddRow(&text, row)
 	}

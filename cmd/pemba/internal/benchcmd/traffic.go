@@ -20,6 +20,9 @@ import (
 // decision log of the maximum size has fewer lines.
 const maxQuestions = 5_000_000
 
+// drawnAllowed is the default of --allowed for --permission.
+const drawnAllowed = 0.3
+
 // traffic returns the questions about existing data. It reads them from the file of --questions, or
 // draws them from the stored tuples for each --permission. identity is the value of Report.Questions.
 func (b *benchRun) traffic(ctx context.Context, seed uint64) (_ *bench.Questions, identity string, err error) {
@@ -35,16 +38,30 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (_ *bench.Questions
 		questions, err := bench.NewTraffic(lines)
 		return questions, identifyChecks(lines), err
 	}
+	checks, duration := o.runSize()
+	all, err := b.draw(ctx, seed, checks, duration)
+	if err != nil {
+		return nil, "", err
+	}
+	// Each run draws other questions, so only the settings of the drawing identify them.
+	identity = fmt.Sprintf("--permission %s --allowed %g", strings.Join(slices.Sorted(slices.Values(o.permissions)), ","), o.plan.Allowed)
+	questions, err := bench.NewTraffic(all)
+	return questions, identity, err
+}
+
+// draw draws checks from the stored tuples for each --permission. checks and duration describe the run
+// for one permission, as in bench.Draw.
+func (b *benchRun) draw(ctx context.Context, seed uint64, checks int, duration time.Duration) (all []decisionlog.Line, err error) {
+	o := b.options
 	var drawn [][]decisionlog.Line
 	longest := 0
 	for _, p := range o.permissions {
 		fmt.Fprintf(b.env.Err, "drawing questions about %s from the stored tuples\n", p)
-		d := bench.Draw{Conn: b.conns[0], Tenant: b.env.Tenant, Allowed: o.plan.Allowed, Seed: seed}
-		d.Checks, d.Time = o.runSize()
+		d := bench.Draw{Conn: b.conns[0], Tenant: b.env.Tenant, Allowed: o.plan.Allowed, Seed: seed, Checks: checks, Time: duration}
 		d.Type, d.Permission, _ = strings.Cut(p, "#")
 		lines, isMixed, err := d.Lines(ctx)
 		if err != nil {
-			return nil, "", remoteError(b.addrs[0], fmt.Errorf("--permission %s: %w", p, err))
+			return nil, remoteError(b.addrs[0], fmt.Errorf("--permission %s: %w", p, err))
 		}
 		if !isMixed {
 			b.warn(fmt.Sprintf("%s: either all or none of the drawn questions are allowed, so --allowed has no effect", p))
@@ -53,16 +70,12 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (_ *bench.Questions
 		longest = max(longest, len(lines))
 	}
 	// Interleave the permissions, so that each gets an equal share.
-	var all []decisionlog.Line
 	for i := range longest {
 		for _, lines := range drawn {
 			all = append(all, lines[i%len(lines)])
 		}
 	}
-	// Each run draws other questions, so only the settings of the drawing identify them.
-	identity = fmt.Sprintf("--permission %s --allowed %g", strings.Join(slices.Sorted(slices.Values(o.permissions)), ","), o.plan.Allowed)
-	questions, err := bench.NewTraffic(all)
-	return questions, identity, err
+	return all, nil
 }
 
 // identifyChecks returns a text that depends on the checks and their order, but not on the name of

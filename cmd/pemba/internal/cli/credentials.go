@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -82,6 +83,26 @@ func (c *CredentialFlags) dialOptions(addrs []string, timeout time.Duration) ([]
 		return nil, err
 	}
 	return append(options, keyOptions...), nil
+}
+
+// httpClient completes transport, and returns a client that sends the key with every request and does not follow
+// redirects. The caller must have called CheckTransport. timeout is the value of --timeout.
+func (c *CredentialFlags) httpClient(transport *http.Transport, timeout time.Duration, maxConns int) (_ *http.Client, err error) {
+	transport.MaxConnsPerHost = maxConns
+	transport.MaxIdleConnsPerHost = maxConns
+	if transport.TLSClientConfig, err = c.TLS.Config(); err != nil {
+		return nil, err
+	}
+	client := &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	switch key := strings.TrimSpace(c.Key); {
+	case c.KeyFile != "":
+		file, err := openKeyFile(c.KeyFile, timeout)
+		client.Transport = keyTransport{transport, file}
+		return client, err
+	case key != "":
+		client.Transport = bearerTransport{transport, key}
+	}
+	return client, nil
 }
 
 // CheckTransport returns an error if a secret would be sent in plaintext to an address that is not

@@ -184,7 +184,7 @@ func TestSourceFlags_ReadTheKeyFileAgain(t *testing.T) {
 		}
 	}))
 	defer server.Close()
-	client, err := (&SourceFlags{CredentialFlags{KeyFile: source.file}}).HTTPClient(server.URL, time.Minute)
+	client, err := (&SourceFlags{credentials: CredentialFlags{KeyFile: source.file}}).HTTPClient(&Env{Timeout: time.Minute}, server.URL, 1)
 	if err != nil {
 		t.Fatal(err)
 	}

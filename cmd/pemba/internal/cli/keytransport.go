@@ -110,3 +110,15 @@ func (t keyTransport) RoundTrip(r *http.Request) (reply *http.Response, err erro
 	})
 	return reply, err
 }
+
+// A bearerTransport sends HTTP requests with a key that never changes.
+type bearerTransport struct {
+	*http.Transport
+	key string
+}
+
+func (t bearerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Header.Set("Authorization", "Bearer "+t.key)
+	return t.Transport.RoundTrip(r)
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"strings"
 	"time"
 
@@ -92,6 +93,17 @@ func (s *Servers) DialOnly(addr string) (*Servers, error) {
 		return nil, err
 	}
 	return &only, nil
+}
+
+// HTTPClient returns the URL of the first server, and a client for it with at most maxConns connections. The client
+// has the credentials of s, and does not follow redirects.
+func (s *Servers) HTTPClient(maxConns int) (url string, _ *http.Client, err error) {
+	url = "http://" + s.Addrs[0]
+	if s.env.TLS.isEnabled() {
+		url = "https://" + s.Addrs[0]
+	}
+	httpClient, err := s.env.httpClient(&http.Transport{}, s.Timeout, maxConns)
+	return url, httpClient, err
 }
 
 // Retrying returns Servers that share the connections of s, and try them again and again until one

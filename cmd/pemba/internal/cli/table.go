@@ -30,6 +30,8 @@ type Table struct {
 	PipeWidth int
 	// AlignRight aligns all cells to the right, for figures.
 	AlignRight bool
+	// TextColumns is the number of Keys that stay on the left despite AlignRight.
+	TextColumns int
 
 	rows [][]Text
 }
@@ -59,7 +61,10 @@ func (t *Table) Print(w io.Writer) error {
 	if len(t.rows) == 0 {
 		return nil
 	}
-	g := grid{hasHeader: len(t.Header) > 0, alignRight: t.AlignRight, limit: cmp.Or(t.PipeWidth, math.MaxInt), measure: utf8.RuneCountInString}
+	g := grid{
+		hasHeader: len(t.Header) > 0, alignRight: t.AlignRight, textColumns: t.TextColumns,
+		limit: cmp.Or(t.PipeWidth, math.MaxInt), measure: utf8.RuneCountInString,
+	}
 	escape := strings.NewReplacer("\n", `\u000a`, "\t", `\u0009`).Replace
 	terminalWidth := 0
 	if escaper := escaperOf(w); escaper != nil {
@@ -128,9 +133,10 @@ func (t *Table) cells(escape func(string) string) [][]Text {
 // A grid is a table, or a part of one, that is being laid out.
 type grid struct {
 	// rows is not empty, and all rows have the same length. The header is the first row.
-	rows       [][]Text
-	hasHeader  bool
-	alignRight bool
+	rows        [][]Text
+	hasHeader   bool
+	alignRight  bool
+	textColumns int
 
 	// limit is the width that lines should not exceed, in the unit of measure.
 	limit   int
@@ -303,7 +309,7 @@ func (g grid) line(cells []Text, widths []int) (line Text) {
 	for c, cell := range cells {
 		text := cell.String()
 		padding := max(widths[c]-g.measure(text), 0) + columnGap
-		if g.alignRight {
+		if g.alignRight && c >= g.textColumns {
 			spaces += padding
 			padding = 0
 		}

@@ -63,8 +63,8 @@ address of its gRPC API. The tenant must be new or have no schema.
 		result, err := migrate.FromSpiceDB(ctx, s.Client, from, cmp.Or(env.Tenant, authz.DefaultTenant), config)
 		return printer.finish(result, err, o.follow)
 	}))
-	o.AddTLS(cmd)
-	return o.add(env, cmd)
+	o.AddTLS(o.add(env, cmd))
+	return cmd
 }
 
 func newMigrateOpenFGACommand(env *cli.Env) *cobra.Command {
@@ -90,7 +90,9 @@ becomes a tenant that is named by its ID, with its models, assertions and tuples
 func (o *moveOptions) moveStores(ctx context.Context, env *cli.Env, s *cli.Servers, url string) error {
 	printer := &movePrinter{stdio: env.IO, servers: s}
 	config := migrate.Config{Follow: o.follow, Timeout: env.Timeout, Reporter: printer}
-	httpClient, err := o.HTTPClient(url, config.Timeout)
+	// Limit the connections, because the command may read thousands of stores at the same time.
+	const maxConns = 16
+	httpClient, err := o.HTTPClient(env, url, maxConns)
 	if err != nil {
 		return err
 	}

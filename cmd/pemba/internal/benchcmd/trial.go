@@ -1,0 +1,373 @@
+package benchcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/client/failover"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/trial"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/tuplepb"
+)
+
+// These are the defaults of a trial. The other server is somebody's production, so they are low.
+const (
+	trialRate      = 20
+	trialCallers   = 4
+	trialMaxErrors = 0.2
+
+	// drawnTrialDuration applies to --permission. A file is asked to its end.
+	drawnTrialDuration = time.Minute
+)
+
+// checksPerDrawnList is the number of drawn checks for each list among them.
+const checksPerDrawnList = 25
+
+var trialOps = []bench.Op{bench.Check, bench.ListObjects, bench.ListSubjects}
+
+// A trialRun holds the state of one invocation of "pemba bench --against".
+type trialRun struct {
+	*benchRun
+	api     trial.API
+	servers [2]trial.Server
+
+	// native is pemba's own API, for explanations.
+	native *cli.Servers
+
+	// closers end the connections.
+	closers []func()
+
+	report trialReport
+}
+
+// runTrial implements "pemba bench --against".
+func runTrial(cmd *cobra.Command, env *cli.Env, o *benchOptions) error {
+	if err := o.prepareTrial(cmd); err != nil {
+		return err
+	}
+	t := &trialRun{benchRun: &benchRun{env: env, options: o}, api: trial.SpiceDBAPI}
+	if strings.Contains(o.against, "://") {
+		t.api = trial.OpenFGAAPI
+	}
+	defer func() {
+		for _, closeConnection := range t.closers {
+			closeConnection()
+		}
+	}()
+	ctx := cmd.Context()
+	if err := t.connect(); err != nil {
+		return err
+	}
+	questions, err := t.questions(ctx)
+	if err == nil {
+		questions, err = t.probe(ctx, questions)
+	}
+	if err != nil {
+		return err
+	}
+	t.run(ctx, questions)
+	return cli.AfterSignal(cmp.Or(t.report.print(env.IO, o), t.report.status()))
+}
+
+// prepareTrial refuses the flags that a trial would ignore, sets its defaults, and validates the other flags.
+func (o *benchOptions) prepareTrial(cmd *cobra.Command) error {
+	if !o.usesExistingData() {
+		return cli.UsageError(cmd, "--against needs --questions FILE, such as that server's request log, or --permission TYPE#NAME")
+	}
+	err := cli.RefuseFlags(cmd, "with --against", "spawn", "populate", "populate-only", "workload", "tuples", "seed", "organizations", "depth", "width",
+		"members", "skew", "dist", "zipf", "verify", "compare", "rounds", "batch", "in-flight", "mix", "connections", "consistency", "p99", "kill-leader", "baseline")
+	if o.questions != "" {
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --questions", "permission", "allowed", "order"))
+	}
+	if err != nil {
+		return err
+	}
+	changed := cmd.Flags().Changed
+	if !changed("op") {
+		o.ops = strings.Split(joinOps(trialOps), ", ")
+	}
+	if !changed("rate") {
+		o.rate = trialRate
+	}
+	if !changed("callers") {
+		o.callers = []int{trialCallers}
+	}
+	if !changed("max-errors") {
+		o.bound.MaxErrors = trialMaxErrors
+	}
+	if !changed("allowed") {
+		o.plan.Allowed = drawnAllowed
+	}
+	if !changed("duration") {
+		o.duration = drawnTrialDuration
+		if o.questions != "" {
+			o.duration = math.MaxInt64
+		}
+	}
+	switch i := slices.IndexFunc(o.ops, func(op string) bool { return !slices.Contains(trialOps, bench.Op(op)) }); {
+	case i >= 0:
+		return fmt.Errorf("--op %q: with --against, expected some of %s", o.ops[i], joinOps(trialOps))
+	case !(o.rate >= 1):
+		return fmt.Errorf("--rate %g: with --against, expected at least 1 request a second", o.rate)
+	case len(o.callers) > 1:
+		return errors.New("--against needs a single value in --callers")
+	}
+	return o.validate()
+}
+
+// connect prepares the same kind of client for both servers, each with its own credentials.
+func (t *trialRun) connect() (err error) {
+	o := t.options
+	if t.native, err = t.env.Dial(); err != nil {
+		return err
+	}
+	t.closers = append(t.closers, func() { t.native.Close() })
+	t.addrs = t.native.Addrs[:1]
+	dial := func(s *cli.Servers) (*grpc.ClientConn, error) {
+		conn, err := failover.Dial(s.Addrs[0], append(slices.Clone(s.Options), grpc.WithUserAgent(trial.UserAgent))...)
+		if err == nil {
+			t.closers = append(t.closers, func() { conn.Close() })
+		}
+		return conn, err
+	}
+	conn, err := dial(t.native)
+	if err != nil {
+		return err
+	}
+	t.conns = []*grpc.ClientConn{conn}
+	if t.api == trial.OpenFGAAPI {
+		peer, err := o.peer.HTTPClient(t.env, o.against, o.callers[0])
+		if err != nil {
+			return err
+		}
+		url, own, err := t.native.HTTPClient(o.callers[0])
+		if err != nil {
+			return err
+		}
+		t.closers = append(t.closers, peer.CloseIdleConnections, own.CloseIdleConnections)
+		t.servers = [2]trial.Server{trial.Peer: trial.OpenFGA{URL: o.against, HTTP: peer}, trial.Pemba: trial.OpenFGA{URL: url, HTTP: own}}
+		return nil
+	}
+	peer, err := o.peer.Dial(t.env, o.against)
+	if err != nil {
+		return err
+	}
+	defer peer.Close()
+	peerConn, err := dial(peer)
+	t.servers = [2]trial.Server{trial.Peer: trial.SpiceDB{Conn: peerConn}, trial.Pemba: trial.SpiceDB{Conn: conn, Tenant: t.env.Tenant}}
+	return err
+}
+
+// questions returns the questions of --questions or --permission. For OpenFGA, each has a store.
+func (t *trialRun) questions(ctx context.Context) (questions []trial.Question, err error) {
+	if t.options.questions != "" {
+		questions, err = t.readQuestions(ctx)
+	} else if err = t.chooseStore(ctx); err == nil {
+		questions, err = t.drawQuestions(ctx)
+	}
+	for i := 0; i < len(questions) && err == nil; i++ {
+		if questions[i].Tenant == "" || t.api == trial.SpiceDBAPI {
+			err = t.chooseStore(ctx)
+			questions[i].Tenant = t.env.Tenant
+		}
+	}
+	return questions, err
+}
+
+// chooseStore sets the tenant to pemba's only store, if the other server is OpenFGA and --tenant names none.
+func (t *trialRun) chooseStore(ctx context.Context) error {
+	own, isOpenFGA := t.servers[trial.Pemba].(trial.OpenFGA)
+	if !isOpenFGA || t.env.Tenant != "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, t.env.Timeout)
+	defer cancel()
+	switch stores, err := own.Stores(ctx); {
+	case err != nil:
+		return fmt.Errorf("list the stores of pemba at %s: %w; check --addr and the key, or name the store with --tenant", t.addrs[0], err)
+	case len(stores) == 0:
+		return fmt.Errorf("pemba at %s has no stores; %s", t.addrs[0], t.copyAdvice())
+	case len(stores) > 1:
+		return fmt.Errorf("pemba has several stores, such as %s and %s; choose one with --tenant", stores[0], stores[1])
+	default:
+		t.env.Tenant = stores[0]
+		return nil
+	}
+}
+
+func (t *trialRun) copyAdvice() string {
+	return fmt.Sprintf(`run "pemba migrate %s %s --follow", and wait until it follows the source`, strings.ToLower(string(t.api)), t.options.against)
+}
+
+// readQuestions reads --questions, and records what it has skipped.
+func (t *trialRun) readQuestions(ctx context.Context) ([]trial.Question, error) {
+	o := t.options
+	in, err := t.env.Open(ctx, o.questions)
+	if err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	name := cli.InputName(o.questions)
+	file, err := trial.Read(in, name, t.api)
+	if err != nil {
+		return nil, err
+	}
+	// A SpiceDB has one tenant. Without --tenant, a trial of OpenFGA asks about all stores.
+	tenant := t.env.Tenant
+	if t.api == trial.SpiceDBAPI {
+		tenant = cmp.Or(tenant, "default")
+	}
+	file.Drop("questions about other stores or tenants than "+tenant+", which --tenant selects", func(q trial.Question) bool {
+		return tenant != "" && q.Tenant != "" && q.Tenant != tenant
+	})
+	file.Drop("questions of kinds that --op leaves out", func(q trial.Question) bool { return !slices.Contains(o.ops, string(q.Op)) })
+	for _, what := range slices.Sorted(maps.Keys(file.Skipped)) {
+		t.skip(what, file.Skipped[what])
+	}
+	if len(file.Questions) == 0 {
+		return nil, fmt.Errorf("%s has no questions to ask", name)
+	}
+	return file.Questions, nil
+}
+
+// skip tells the user, now and in the report, that a part of the input is not asked.
+func (t *trialRun) skip(what string, n int) {
+	t.report.Skipped = append(t.report.Skipped, skipped{What: what, Count: n})
+	t.warn(fmt.Sprintf("skipped %s: %s", what, count(n)))
+}
+
+// drawQuestions makes up as many questions as fit into --duration. It turns some of the drawn checks into lists.
+func (t *trialRun) drawQuestions(ctx context.Context) (questions []trial.Question, err error) {
+	o := t.options
+	n := time.Duration(len(o.permissions))
+	size := int(min(o.rate*o.duration.Seconds(), trial.MaxQuestions)) / len(o.permissions)
+	lines, err := t.draw(ctx, cmp.Or(o.order, uint64(time.Now().UnixNano())), max(size, 1), o.duration/n)
+	if err != nil {
+		return nil, err
+	}
+	lists := slices.DeleteFunc(slices.Clone(o.ops), func(op string) bool { return op == string(bench.Check) })
+	for i, l := range lines {
+		q := trial.Question{Op: bench.Check, Object: l.Object, Permission: l.Permission, Subject: l.Subject}
+		// The permissions take turns in lines, and each gets the same kinds of questions.
+		switch turn := i / len(o.permissions); {
+		case len(lists) == len(o.ops):
+			q = q.ListFor(bench.Op(lists[turn%len(lists)]))
+		case len(lists) > 0 && turn%checksPerDrawnList == checksPerDrawnList-1:
+			q = q.ListFor(bench.Op(lists[turn/checksPerDrawnList%len(lists)]))
+		}
+		questions = append(questions, q)
+	}
+	return questions, nil
+}
+
+// probe asks pemba one question about each store, and then the other server one, so that a wrong address or key
+// costs one request and has a clear error. It drops the questions about stores that have not been copied.
+func (t *trialRun) probe(ctx context.Context, questions []trial.Question) ([]trial.Question, error) {
+	isMissing := map[string]bool{}
+	for _, q := range questions {
+		if _, isKnown := isMissing[q.Tenant]; isKnown {
+			continue
+		}
+		_, failure := trial.Ask(ctx, t.servers[trial.Pemba], q, t.env.Timeout)
+		isMissing[q.Tenant] = failure != nil && failure.Kind == trial.NotFound
+		if failure != nil && (failure.Kind == trial.Broken || failure.Kind == trial.Unauthorized) {
+			return nil, fmt.Errorf("ask pemba at %s: %w; check --addr, --key-file and --tls", t.addrs[0], failure)
+		}
+	}
+	example := questions[0].Tenant
+	all := len(questions)
+	questions = slices.DeleteFunc(questions, func(q trial.Question) bool { return isMissing[q.Tenant] })
+	if len(questions) == 0 {
+		return nil, fmt.Errorf("pemba at %s has no complete copy of %s; %s", t.addrs[0], cmp.Or(example, "the data"), t.copyAdvice())
+	} else if len(questions) < all {
+		t.skip("questions about stores that pemba has no copy of", all-len(questions))
+	}
+	_, failure := trial.Ask(ctx, t.servers[trial.Peer], questions[0], t.env.Timeout)
+	switch {
+	case failure == nil || failure.Kind == trial.Refused || failure.Kind == trial.TimedOut:
+		return questions, nil
+	case failure.Kind == trial.Unauthorized:
+		return nil, fmt.Errorf("ask %s at %s: %w; check --against-key-file", t.api, t.options.against, failure)
+	}
+	return nil, fmt.Errorf("ask %s at %s: %w; --against takes the URL of OpenFGA's HTTP API, or HOST:PORT of SpiceDB's gRPC API, "+
+		"which may need --against-tls", t.api, t.options.against, failure)
+}
+
+// run runs the trial until ctx or --duration ends, and completes the report.
+func (t *trialRun) run(ctx context.Context, questions []trial.Question) {
+	o := t.options
+	ctx, cancel := context.WithTimeout(ctx, o.duration)
+	defer cancel()
+	var progress *cli.Progress
+	start := time.Now()
+	result := trial.Run(ctx, trial.Config{
+		Servers: t.servers, Rate: o.rate, Callers: o.callers[0], Timeout: t.env.Timeout, MaxErrors: o.bound.MaxErrors, Explain: t.explain,
+		OnStep: func(step trial.Step, n int) {
+			progress.Erase()
+			t.announce(t.env.Err, step, n)
+			progress = t.env.NewProgress("questions")
+		},
+		OnProgress: func(asked int) { progress.Show(int64(asked)) },
+	}, questions)
+	progress.Erase()
+	if o.questions == "" {
+		// Nobody misses questions that were made up.
+		result.Unasked = 0
+	}
+	r := &t.report
+	r.Report = result
+	r.Time = start.UTC()
+	r.Commit = bench.Commit()
+	r.API = t.api
+	r.PeerAddr = o.against
+	r.PembaAddr = t.addrs[0]
+	r.File = cli.InputName(o.questions)
+	r.Rate = o.rate
+	r.Callers = o.callers[0]
+	r.Summary = r.summary().String()
+	r.NotComparable = r.notComparable()
+}
+
+// announce says what the next step does, and how long it takes at least.
+func (t *trialRun) announce(w io.Writer, step trial.Step, n int) {
+	o := t.options
+	needed := time.Duration(float64(n) / o.rate * float64(time.Second)).Round(time.Second)
+	switch step {
+	case trial.Asking:
+		fmt.Fprintf(w, "asking %s and pemba %s, at most %s a second (--rate); this takes about %s, and Ctrl-C ends it with a report\n",
+			t.api, plural(int64(n), "question"), count(o.rate), max(min(needed, o.duration), time.Second))
+	case trial.CheckingEntries:
+		fmt.Fprintf(w, "some lists differ, so the entries in which they do are checked: %s in about %s\n", count(n), max(needed, time.Second))
+	case trial.Confirming:
+		fmt.Fprintf(w, "some checks differ, so they are asked %d more times: %s in about %s\n", trial.Tries, count(n), trial.ConfirmTime+trial.Tries*needed)
+	}
+}
+
+// explain returns pemba's reason for its answer to a check, or says why there is none.
+func (t *trialRun) explain(ctx context.Context, q trial.Question) string {
+	if q.Subject.IsWildcard() {
+		// OpenFGA's API accepts a wildcard as the subject, but pemba's own does not.
+		q.Subject.ID = trial.Anybody
+	}
+	reply, err := pb.NewPermissionServiceClient(t.native).Explain(ctx, &pb.ExplainRequest{Model: q.Model, Check: &pb.CheckRequest{
+		Tenant: q.Tenant, Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(q.Subject),
+		ContextJson: q.Context, ContextualTuples: tuplepb.Tuples(q.Contextual), Consistency: cli.Latest(),
+	}})
+	if err != nil {
+		return "pemba has given no explanation: " + cli.FormatError(err)
+	}
+	return strings.TrimRight(reply.GetReason().GetText(), "\n")
+}

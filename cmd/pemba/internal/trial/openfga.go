@@ -1,0 +1,221 @@
+package trial
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/bench"
+)
+
+// maxResponseBytes limits the body of a response.
+const maxResponseBytes = 64 << 20
+
+// OpenFGA is a Server that has OpenFGA's HTTP API.
+type OpenFGA struct {
+	// URL is the base URL of the API.
+	URL string
+
+	// HTTP sends the requests, and adds the key of this server.
+	HTTP *http.Client
+}
+
+var openFGAConsistencies = map[Consistency]fga.ConsistencyPreference{
+	MinimizeLatency: fga.ConsistencyPreference_MINIMIZE_LATENCY,
+	FullyConsistent: fga.ConsistencyPreference_HIGHER_CONSISTENCY,
+}
+
+// An openFGAResponse has the fields that matter in the responses to all methods. A stream is a sequence of such objects.
+type openFGAResponse struct {
+	Allowed *bool
+	Objects []string
+	Users   []struct {
+		Object, Userset *struct{ ID string }
+		Wildcard        *struct{}
+	}
+	Stores []struct{ ID string }
+
+	// An item of a stream has Result or Error.
+	Result *struct{ Object string }
+	Error  *openFGAError
+}
+
+type openFGAError struct {
+	// Code is a name, or a number in a stream.
+	Code    any
+	Message string
+}
+
+// Ask implements Server.
+func (s OpenFGA) Ask(ctx context.Context, q Question) (answer Answer, err error) {
+	method, request, err := openFGARequest(q)
+	if err != nil {
+		return answer, err
+	}
+	addObject := func(object string) error {
+		_, id, _ := strings.Cut(object, ":")
+		return answer.add(id, Allowed)
+	}
+	err = s.call(ctx, "/stores/"+url.PathEscape(q.Tenant)+"/"+method, request, func(r *openFGAResponse) (err error) {
+		switch {
+		case r.Result != nil:
+			return addObject(r.Result.Object)
+		case r.Allowed != nil && *r.Allowed:
+			answer.Decision = Allowed
+		case r.Allowed != nil:
+			answer.Decision = Denied
+		}
+		for i := 0; i < len(r.Objects) && err == nil; i++ {
+			err = addObject(r.Objects[i])
+		}
+		for i := 0; i < len(r.Users) && err == nil; i++ {
+			switch user := r.Users[i]; {
+			case user.Wildcard != nil:
+				err = answer.add("*", Allowed)
+			case user.Object != nil:
+				err = answer.add(user.Object.ID, Allowed)
+			case user.Userset != nil:
+				err = answer.add(user.Userset.ID, Allowed)
+			}
+		}
+		return err
+	})
+	if err == nil && q.Op == bench.Check && answer.Decision == "" {
+		err = &Failure{Code: "malformed response", Message: `the response has no field "allowed"`}
+	}
+	return answer, err
+}
+
+// Stores returns the IDs of the stores on the first page of their list.
+func (s OpenFGA) Stores(ctx context.Context) (ids []string, err error) {
+	err = s.call(ctx, "/stores", nil, func(r *openFGAResponse) error {
+		for _, store := range r.Stores {
+			ids = append(ids, store.ID)
+		}
+		return nil
+	})
+	return ids, err
+}
+
+// openFGARequest returns the last part of the path and the body of the request for q.
+func openFGARequest(q Question) (method string, request proto.Message, err error) {
+	context, err := contextMessage(q.Context)
+	if err != nil {
+		return "", nil, err
+	}
+	var contextual *fga.ContextualTupleKeys
+	for _, t := range q.Contextual {
+		key := &fga.TupleKey{Object: t.Object.String(), Relation: t.Relation, User: t.Subject.String()}
+		if t.Caveat != "" {
+			key.Condition = &fga.RelationshipCondition{Name: t.Caveat}
+			if key.Condition.Context, err = contextMessage(t.Context); err != nil {
+				return "", nil, err
+			}
+		}
+		contextual = &fga.ContextualTupleKeys{TupleKeys: append(contextual.GetTupleKeys(), key)}
+	}
+	consistency := openFGAConsistencies[q.Consistency]
+	switch q.Op {
+	case bench.ListObjects:
+		method = "list-objects"
+		if q.IsStreamed {
+			method = "streamed-list-objects"
+		}
+		return method, &fga.ListObjectsRequest{
+			Type: q.Object.Type, Relation: q.Permission, User: q.Subject.String(),
+			AuthorizationModelId: q.Model, Context: context, ContextualTuples: contextual, Consistency: consistency,
+		}, nil
+	case bench.ListSubjects:
+		return "list-users", &fga.ListUsersRequest{
+			Object: &fga.Object{Type: q.Object.Type, Id: q.Object.ID}, Relation: q.Permission,
+			UserFilters:          []*fga.UserTypeFilter{{Type: q.Subject.Type, Relation: q.Subject.Relation}},
+			AuthorizationModelId: q.Model, Context: context, ContextualTuples: contextual.GetTupleKeys(), Consistency: consistency,
+		}, nil
+	}
+	return "check", &fga.CheckRequest{
+		TupleKey:             &fga.CheckRequestTupleKey{Object: q.Object.String(), Relation: q.Permission, User: q.Subject.String()},
+		AuthorizationModelId: q.Model, Context: context, ContextualTuples: contextual, Consistency: consistency,
+	}, nil
+}
+
+// call sends request with POST, or a GET if request is nil. It calls visit for each object in the response.
+func (s OpenFGA) call(ctx context.Context, path string, request proto.Message, visit func(*openFGAResponse) error) (err error) {
+	method := http.MethodGet
+	var body []byte
+	if request != nil {
+		method = http.MethodPost
+		if body, err = protojson.Marshal(request); err != nil {
+			return &Failure{Kind: Refused, Code: "not sent", Message: err.Error()}
+		}
+	}
+	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(s.URL, "/")+path, bytes.NewReader(body))
+	if err != nil {
+		return &Failure{Code: "not sent", Message: err.Error()}
+	}
+	r.Header.Set("Content-Type", "application/json")
+	r.Header.Set("User-Agent", UserAgent)
+	reply, err := s.HTTP.Do(r)
+	if err != nil {
+		return &Failure{Code: "no response", Message: errors.Unwrap(err).Error()}
+	}
+	defer reply.Body.Close()
+	decoder := json.NewDecoder(http.MaxBytesReader(nil, reply.Body, maxResponseBytes))
+	if reply.StatusCode != http.StatusOK {
+		var page struct {
+			openFGAError
+			Error *openFGAError
+		}
+		// The error page of a proxy is not JSON, and then the status must suffice.
+		if decoder.Decode(&page) == nil && page.Error != nil {
+			return page.Error.failure(reply.StatusCode)
+		}
+		return page.failure(reply.StatusCode)
+	}
+	for {
+		var response openFGAResponse
+		switch err := decoder.Decode(&response); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return &Failure{Code: "malformed response", Message: err.Error()}
+		case response.Error != nil:
+			return response.Error.failure(reply.StatusCode)
+		}
+		if err := visit(&response); err != nil {
+			return err
+		}
+	}
+}
+
+// failure classifies an error that came with an HTTP status. In the middle of a stream, the status is 200.
+func (e openFGAError) failure(status int) *Failure {
+	f := &Failure{Code: "HTTP " + strconv.Itoa(status), Message: cmp.Or(e.Message, http.StatusText(status))}
+	number, _ := e.Code.(float64)
+	switch {
+	case e.Code == "deadline_exceeded", number == float64(fga.InternalErrorCode_deadline_exceeded), status == http.StatusGatewayTimeout:
+		f.Kind = TimedOut
+	case status == http.StatusBadRequest, isValidationCode(int32(number)):
+		f.Kind = Refused
+	case status == http.StatusUnauthorized, status == http.StatusForbidden:
+		f.Kind = Unauthorized
+	case status == http.StatusNotFound:
+		f.Kind = NotFound
+	}
+	return f
+}
+
+// isValidationCode reports whether OpenFGA uses code for invalid requests.
+func isValidationCode(code int32) bool {
+	return code/1000 == int32(fga.ErrorCode_validation_error)/1000
+}

@@ -1,0 +1,138 @@
+package trial
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"strings"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// decodeObject decodes the JSON object that begins at the first "{" in text. What precedes and follows it is ignored,
+// such as the time and the level in a text log, or the prefix of a container runtime.
+func decodeObject(text []byte, into any) error {
+	start := bytes.IndexByte(text, '{')
+	if start < 0 {
+		return errors.New("the line has no JSON object")
+	}
+	return json.NewDecoder(bytes.NewReader(text[start:])).Decode(into)
+}
+
+// parseOpenFGALine returns the questions in a line of OpenFGA's log. Both of its formats end with the same JSON object.
+func parseOpenFGALine(line []byte) (questions []Question, err error) {
+	var entry struct {
+		Method    string          `json:"grpc_method"`
+		Code      int32           `json:"grpc_code"`
+		UserAgent string          `json:"user_agent"`
+		Request   json.RawMessage `json:"raw_request"`
+	}
+	if err := decodeObject(line, &entry); err != nil {
+		return nil, err
+	}
+	decode := func(into proto.Message) error {
+		return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(entry.Request, into)
+	}
+	switch entry.Method {
+	case "Check":
+		r := &fga.CheckRequest{}
+		err = decode(r)
+		questions = append(questions, openFGACheck(r, r))
+	case "BatchCheck":
+		r := &fga.BatchCheckRequest{}
+		err = decode(r)
+		for _, item := range r.GetChecks() {
+			questions = append(questions, openFGACheck(r, item))
+		}
+	case "ListObjects", "StreamedListObjects":
+		// The two requests have the same fields.
+		r := &fga.ListObjectsRequest{}
+		err = decode(r)
+		q := openFGAQuestion(bench.ListObjects, r, r.GetContext(), r.GetContextualTuples().GetTupleKeys())
+		q.Object.Type = r.GetType()
+		q.Permission = r.GetRelation()
+		q.Subject = splitSubject(r.GetUser())
+		q.IsStreamed = entry.Method != "ListObjects"
+		questions = append(questions, q)
+	case "ListUsers":
+		r := &fga.ListUsersRequest{}
+		err = decode(r)
+		for _, filter := range r.GetUserFilters() {
+			q := openFGAQuestion(bench.ListSubjects, r, r.GetContext(), r.GetContextualTuples())
+			q.Object = tuple.Object{Type: r.GetObject().GetType(), ID: r.GetObject().GetId()}
+			q.Permission = r.GetRelation()
+			q.Subject = tuple.Subject{Type: filter.GetType(), Relation: filter.GetRelation()}
+			questions = append(questions, q)
+		}
+	case "":
+		err = skipUnreadable
+	default:
+		err = skipOtherMethod
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case strings.HasPrefix(entry.UserAgent, UserAgent):
+		return nil, skip("requests of an earlier trial")
+	case entry.Code == int32(fga.ErrorCode_validation_error):
+		return nil, skip("requests that OpenFGA has refused as invalid")
+	}
+	return questions, nil
+}
+
+// An openFGAScope has the fields that OpenFGA's requests for checks, batches and lists share.
+type openFGAScope interface {
+	GetStoreId() string
+	GetAuthorizationModelId() string
+	GetConsistency() fga.ConsistencyPreference
+}
+
+// An openFGAItem is a request for a check, or an item of a batch.
+type openFGAItem interface {
+	GetTupleKey() *fga.CheckRequestTupleKey
+	GetContext() *structpb.Struct
+	GetContextualTuples() *fga.ContextualTupleKeys
+}
+
+func openFGACheck(scope openFGAScope, item openFGAItem) Question {
+	q := openFGAQuestion(bench.Check, scope, item.GetContext(), item.GetContextualTuples().GetTupleKeys())
+	q.Object = splitObject(item.GetTupleKey().GetObject())
+	q.Permission = item.GetTupleKey().GetRelation()
+	q.Subject = splitSubject(item.GetTupleKey().GetUser())
+	return q
+}
+
+// openFGAQuestion returns a question without its object, permission and subject.
+func openFGAQuestion(op bench.Op, scope openFGAScope, context *structpb.Struct, contextual []*fga.TupleKey) Question {
+	q := Question{Op: op, Tenant: scope.GetStoreId(), Model: scope.GetAuthorizationModelId(), Context: contextText(context)}
+	for ours, theirs := range openFGAConsistencies {
+		if theirs == scope.GetConsistency() {
+			q.Consistency = ours
+		}
+	}
+	for _, key := range contextual {
+		q.Contextual = append(q.Contextual, tuple.Tuple{
+			Object: splitObject(key.GetObject()), Relation: key.GetRelation(), Subject: splitSubject(key.GetUser()),
+			Caveat: key.GetCondition().GetName(), Context: contextText(key.GetCondition().GetContext()),
+		})
+	}
+	return q
+}
+
+// splitObject and splitSubject validate nothing. If only pemba refuses a name, the report should show that.
+func splitObject(text string) (o tuple.Object) {
+	o.Type, o.ID, _ = strings.Cut(text, ":")
+	return o
+}
+
+func splitSubject(text string) (s tuple.Subject) {
+	text, s.Relation, _ = strings.Cut(text, "#")
+	s.Type, s.ID, _ = strings.Cut(text, ":")
+	return s
+}

@@ -1,0 +1,123 @@
+package trial
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A Question is a check or a list. It has no consistency token and no cursor, because only the server that
+// has issued one can read it.
+type Question struct {
+	// Op is bench.Check, bench.ListObjects or bench.ListSubjects.
+	Op bench.Op
+
+	// Tenant is the ID of an OpenFGA store, or the tenant in a decision log. It is empty if the source names none.
+	Tenant string
+
+	// Model is the ID of an OpenFGA model. If it is empty, each server uses its newest model.
+	Model string
+
+	// Object has no ID in a list of objects, and Subject has none in a list of subjects.
+	Object     tuple.Object
+	Permission string
+	Subject    tuple.Subject
+
+	// Context is a JSON object, or empty.
+	Context    string
+	Contextual []tuple.Tuple
+
+	Consistency Consistency
+
+	// IsStreamed selects OpenFGA's StreamedListObjects, which has no limit on its results.
+	IsStreamed bool
+
+	// Limit is the size of a page of SpiceDB's LookupResources, or 0 for the whole list.
+	Limit uint32
+}
+
+// Consistency says how fresh an answer must be.
+type Consistency uint8
+
+const (
+	// ServerDefault leaves the choice to the server.
+	ServerDefault Consistency = iota
+
+	// MinimizeLatency accepts answers from caches.
+	MinimizeLatency
+
+	// FullyConsistent demands all acknowledged writes.
+	FullyConsistent
+)
+
+// String returns the question in the form of the arguments of "pemba check", or of "pemba list" with that word.
+// It leaves out the context.
+func (q Question) String() string {
+	switch q.Op {
+	case bench.ListObjects:
+		return fmt.Sprintf("list objects %s %s %s", q.Object.Type, q.Permission, q.Subject)
+	case bench.ListSubjects:
+		return fmt.Sprintf("list subjects %s %s %s", q.Object, q.Permission, strings.TrimSuffix(q.Subject.Type+"#"+q.Subject.Relation, "#"))
+	}
+	return fmt.Sprintf("%s %s %s", q.Object, q.Permission, q.Subject)
+}
+
+// key is equal for two questions that must have the same answer.
+func (q Question) key() string {
+	return fmt.Sprintf("%q", []any{q.Tenant, q.Model, q.String(), q.Context, q.Contextual})
+}
+
+// Anybody is the ID of a subject that no tuple names. A check of this subject shows what a wildcard grants.
+var Anybody = "anybody-" + rand.Text()[:8]
+
+// checkOf returns the check that decides whether the list q should contain id.
+func (q Question) checkOf(id string) Question {
+	switch {
+	case q.Op == bench.ListObjects:
+		q.Object.ID = id
+	case id == "*":
+		q.Subject.ID = Anybody
+	default:
+		q.Subject.ID = id
+	}
+	q.Op = bench.Check
+	return q
+}
+
+// ListFor returns the list of objects or of subjects that would contain the check q, if that is allowed.
+func (q Question) ListFor(op bench.Op) Question {
+	q.Op = op
+	if op == bench.ListObjects {
+		q.Object.ID = ""
+	} else {
+		q.Subject.ID = ""
+	}
+	return q
+}
+
+// contextText returns a context as JSON with sorted keys, or "" if it is empty.
+func contextText(context *structpb.Struct) string {
+	if len(context.GetFields()) == 0 {
+		return ""
+	}
+	text, _ := json.Marshal(context.AsMap()) // AsMap returns only values that JSON can express.
+	return string(text)
+}
+
+// contextMessage is the inverse of contextText.
+func contextMessage(text string) (*structpb.Struct, error) {
+	if text == "" {
+		return nil, nil
+	}
+	context := &structpb.Struct{}
+	if err := context.UnmarshalJSON([]byte(text)); err != nil {
+		return nil, &Failure{Kind: Refused, Code: "not sent", Message: "the context is not a JSON object: " + err.Error()}
+	}
+	return context, nil
+}

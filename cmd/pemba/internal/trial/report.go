@@ -1,0 +1,238 @@
+package trial
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/bench"
+)
+
+// slowestPerSide is the number of each server's slowest questions in a report.
+const slowestPerSide = 5
+
+// A Report is the result of a trial. Its latencies are in microseconds.
+type Report struct {
+	Figures
+
+	// Unasked counts the questions that were left when the trial was stopped.
+	Unasked int `json:"unasked"`
+
+	// Seconds is the duration of the first step.
+	Seconds float64 `json:"seconds"`
+
+	// Permissions has the figures for each operation and permission, the most frequent first.
+	Permissions []Permission `json:"permissions"`
+
+	// Slowest has the slowest questions of the peer, and then those of pemba.
+	Slowest     []Slow       `json:"slowest"`
+	Differences []Difference `json:"differences"`
+	Errors      []ErrorGroup `json:"errors"`
+
+	// UnevenLists counts the equal lists whose entries differed, although all checks of these entries agree.
+	// In ShorterLists of them, pemba's list was the shorter one.
+	UnevenLists  int `json:"uneven_lists"`
+	ShorterLists int `json:"uneven_lists_shorter_in_pemba"`
+
+	// OnlyPembaFailed counts the questions that the peer has answered and pemba has not.
+	OnlyPembaFailed int `json:"only_pemba_failed"`
+
+	// Abort is nil unless a server has failed too often.
+	Abort *Abort `json:"abort,omitempty"`
+}
+
+// Figures describes a set of questions. The five outcomes add up to Questions.
+type Figures struct {
+	Questions int `json:"questions"`
+
+	// Equal includes the lists that differ only in entries whose checks agree.
+	Equal     int `json:"equal"`
+	Different int `json:"different"`
+
+	// Changing counts the answers that have differed, but have not stayed the same.
+	Changing int `json:"changing"`
+
+	// Failed counts the questions for which a server has returned an error, or no answer in time.
+	Failed int `json:"failed"`
+
+	// Unverified counts the answers that have differed, and that the trial could not verify before it ended.
+	Unverified int `json:"unverified"`
+
+	// Timed counts the questions that both servers have answered. The latencies are those of these questions.
+	Timed int     `json:"timed"`
+	Peer  Latency `json:"peer"`
+	Pemba Latency `json:"pemba"`
+}
+
+// A Latency summarizes the times of one server's answers.
+type Latency struct {
+	Min int64 `json:"min_us"`
+	P50 int64 `json:"p50_us"`
+	P99 int64 `json:"p99_us"`
+}
+
+// A Permission has the figures of one operation on one permission.
+type Permission struct {
+	Op bench.Op `json:"operation"`
+
+	// Name is TYPE#PERMISSION.
+	Name string `json:"permission"`
+	Figures
+}
+
+// A Slow is one of the slowest questions.
+type Slow struct {
+	Question string `json:"question"`
+	Peer     Timing `json:"peer"`
+	Pemba    Timing `json:"pemba"`
+}
+
+// A Timing describes one request.
+type Timing struct {
+	Took int64 `json:"took_us"`
+
+	// Error is "timeout", or the code of another failure. It is empty for an answer.
+	Error string `json:"error,omitempty"`
+}
+
+// A Difference is a check that the servers decide differently.
+type Difference struct {
+	// Check is the whole question. The next fields repeat its parts as text.
+	Check      Question `json:"-"`
+	Question   string   `json:"question"`
+	Tenant     string   `json:"tenant,omitempty"`
+	Model      string   `json:"model,omitempty"`
+	Context    string   `json:"context,omitempty"`
+	Contextual []string `json:"contextual,omitempty"`
+
+	// List is a list that has differed in this entry. It is empty if only checks have differed.
+	List string `json:"list,omitempty"`
+
+	Peer        Decision `json:"peer"`
+	Pemba       Decision `json:"pemba"`
+	Explanation string   `json:"explanation"`
+}
+
+// MarshalText returns "peer" or "pemba".
+func (s Side) MarshalText() ([]byte, error) { return []byte([...]string{"peer", "pemba"}[s]), nil }
+
+func (res *result) outcome() outcome {
+	switch {
+	case !isAnswered(res.replies):
+		return failed
+	case res.isCut:
+		return unverified
+	}
+	highest := equal
+	for _, s := range res.suspects {
+		highest = max(highest, s.outcome)
+	}
+	return highest
+}
+
+func (r *run) report(elapsed time.Duration) *Report {
+	report := &Report{Seconds: elapsed.Seconds(), Errors: r.errors.groups}
+	var all []*result
+	groups := map[Permission][]*result{}
+	for i := range r.results {
+		res := &r.results[i]
+		all = append(all, res)
+		p := Permission{Op: res.question.Op, Name: res.question.Object.Type + "#" + res.question.Permission}
+		groups[p] = append(groups[p], res)
+		if len(res.suspects) > 0 && res.outcome() == equal {
+			report.UnevenLists++
+			if res.isShorter {
+				report.ShorterLists++
+			}
+		}
+		if res.replies[Peer].failure == nil && res.replies[Pemba].failure != nil {
+			report.OnlyPembaFailed++
+		}
+	}
+	report.Figures = figuresOf(all)
+	for p, results := range groups {
+		p.Figures = figuresOf(results)
+		report.Permissions = append(report.Permissions, p)
+	}
+	slices.SortFunc(report.Permissions, func(a, b Permission) int {
+		return cmp.Or(cmp.Compare(b.Questions, a.Questions), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Op, b.Op))
+	})
+	report.Slowest = slowestOf(all)
+	for _, s := range r.suspects {
+		if s.outcome == different {
+			report.Differences = append(report.Differences, s.difference())
+		}
+	}
+	slices.SortStableFunc(report.Differences, func(a, b Difference) int { return cmp.Compare(a.Question, b.Question) })
+	return report
+}
+
+func figuresOf(results []*result) Figures {
+	var counts [different + 1]int
+	var times [2][]time.Duration
+	for _, res := range results {
+		counts[res.outcome()]++
+		if isAnswered(res.replies) {
+			times[Peer] = append(times[Peer], res.replies[Peer].took)
+			times[Pemba] = append(times[Pemba], res.replies[Pemba].took)
+		}
+	}
+	return Figures{
+		Questions: len(results), Equal: counts[equal], Different: counts[different], Changing: counts[changing], Failed: counts[failed],
+		Unverified: counts[unverified], Timed: len(times[Peer]), Peer: latencyOf(times[Peer]), Pemba: latencyOf(times[Pemba]),
+	}
+}
+
+// latencyOf sorts times, and returns their percentiles by the nearest rank.
+func latencyOf(times []time.Duration) Latency {
+	if len(times) == 0 {
+		return Latency{}
+	}
+	slices.Sort(times)
+	percentile := func(p float64) int64 { return times[int(math.Ceil(p*float64(len(times))/100))-1].Microseconds() }
+	return Latency{Min: times[0].Microseconds(), P50: percentile(50), P99: percentile(99)}
+}
+
+// slowestOf returns the slowest questions of each server, without repeating one. It reorders results.
+func slowestOf(results []*result) (slowest []Slow) {
+	for _, side := range []Side{Peer, Pemba} {
+		slices.SortFunc(results, func(a, b *result) int { return cmp.Compare(b.replies[side].took, a.replies[side].took) })
+		limit := len(slowest) + slowestPerSide
+		for _, res := range results {
+			if len(slowest) == limit {
+				break
+			}
+			text := res.question.String()
+			if !slices.ContainsFunc(slowest, func(s Slow) bool { return s.Question == text }) {
+				slowest = append(slowest, Slow{Question: text, Peer: res.replies[Peer].timing(), Pemba: res.replies[Pemba].timing()})
+			}
+		}
+	}
+	return slowest
+}
+
+func (r reply) timing() Timing {
+	t := Timing{Took: r.took.Microseconds()}
+	switch {
+	case r.failure != nil && r.failure.Kind == TimedOut:
+		t.Error = "timeout"
+	case r.failure != nil:
+		t.Error = r.failure.Code
+	}
+	return t
+}
+
+func (s *suspect) difference() Difference {
+	d := Difference{
+		Check: s.check, Question: s.check.String(), Tenant: s.check.Tenant, Model: s.check.Model, Context: s.check.Context,
+		Peer: s.decisions[Peer], Pemba: s.decisions[Pemba], Explanation: s.explanation,
+	}
+	for _, t := range s.check.Contextual {
+		d.Contextual = append(d.Contextual, t.String())
+	}
+	if s.list != nil {
+		d.List = s.list.String()
+	}
+	return d
+}

@@ -1,0 +1,281 @@
+package trial
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pemba-authz/pemba/bench"
+)
+
+// A Side is one of the two servers.
+type Side int
+
+// These are the sides, and the indexes of arrays that have a value for each.
+const (
+	Peer Side = iota
+	Pemba
+)
+
+// Config configures a trial. All fields are required.
+type Config struct {
+	Servers [2]Server
+
+	// Rate limits the requests to the peer, per second, in all steps of the trial.
+	Rate float64
+
+	// Callers limits the questions that are being asked at the same time.
+	Callers int
+
+	// Timeout limits each request.
+	Timeout time.Duration
+
+	// MaxErrors is the share of a server's last ErrorWindow requests that may fail before the trial stops.
+	MaxErrors float64
+
+	// Explain returns pemba's reason for its answer to a check. It may be called concurrently.
+	Explain func(context.Context, Question) string
+
+	// OnStep is called before a step that has work to do, with the number of its questions. OnProgress is
+	// called with the number that the step has asked so far. The calls are not concurrent.
+	OnStep     func(step Step, questions int)
+	OnProgress func(asked int)
+}
+
+// A Step is a part of a trial.
+type Step uint8
+
+// These are the steps, in their order. The documentation of the package describes them.
+const (
+	Asking Step = iota
+	CheckingEntries
+	Confirming
+)
+
+const (
+	// maxListSuspects limits the differing entries that are kept of all lists together.
+	maxListSuspects = 1_000_000
+
+	// lateWork limits each pass over the suspects once the trial has been told to stop.
+	lateWork = 10 * time.Second
+
+	// timerSlack is how late a timer may fire without lowering the rate.
+	timerSlack = 5 * time.Millisecond
+)
+
+// A run is a trial in progress.
+type run struct {
+	Config
+
+	// stop ends when the caller wants no further questions. ctx ends when a server has failed too often, and
+	// its cause is then an *Abort.
+	stop  context.Context
+	ctx   context.Context
+	abort context.CancelCauseFunc
+
+	// nextTurn is the earliest time of the next request to the peer.
+	nextTurn time.Time
+
+	// mu guards the following fields. During the first step, it also guards each suspect.
+	mu       sync.Mutex
+	results  []result
+	suspects []*suspect
+	byKey    map[string]*suspect
+
+	// listSuspects is the total length of the suspects of all lists.
+	listSuspects int
+	errors       errorLog
+}
+
+// A result records how the servers have answered one question.
+type result struct {
+	question *Question
+	replies  [2]reply
+
+	// suspects are the checks that decide the outcome: the question itself, or the differing entries of a list.
+	// If the answers were equal, there are none.
+	suspects []*suspect
+
+	// isCut means that the differing entries were dropped because of maxListSuspects.
+	isCut bool
+
+	// isShorter means that pemba's list had fewer entries than the peer's.
+	isShorter bool
+}
+
+// A reply records one request.
+type reply struct {
+	took    time.Duration
+	failure *Failure
+}
+
+// Run asks both servers the questions in their order, and verifies the differences.
+//
+// When stop ends, Run asks no further questions, but still verifies the differences that it can reach in a short time.
+// If a server fails too often, Run sends nothing more, and the report has an Abort.
+func Run(stop context.Context, config Config, questions []Question) *Report {
+	r := &run{Config: config, stop: stop, byKey: map[string]*suspect{}}
+	r.ctx, r.abort = context.WithCancelCause(context.WithoutCancel(stop))
+	defer r.abort(nil)
+	start := time.Now()
+	r.OnStep(Asking, len(questions))
+	r.each(len(questions), true, 0, func(i int) { r.compare(&questions[i], Side(i%2)) })
+	elapsed := time.Since(start)
+	r.checkEntries()
+	r.confirm()
+	report := r.report(elapsed)
+	report.Unasked = len(questions) - len(r.results)
+	report.Abort, _ = errors.AsType[*Abort](context.Cause(r.ctx))
+	return report
+}
+
+// each calls do for the numbers from 0 to n-1, with up to Callers calls at a time, and returns the number of calls.
+// If isPaced is set, do may send one request to the peer. After stop has ended, each continues only until it has run
+// for grace.
+func (r *run) each(n int, isPaced bool, grace time.Duration, do func(i int)) (called int) {
+	start := time.Now()
+	callers := make(chan struct{}, r.Callers)
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for i := range n {
+		callers <- struct{}{}
+		if isPaced {
+			r.awaitTurn()
+			r.OnProgress(i)
+		}
+		if r.ctx.Err() != nil || r.stop.Err() != nil && time.Since(start) >= grace {
+			return i
+		}
+		calls.Go(func() {
+			do(i)
+			<-callers
+		})
+	}
+	return n
+}
+
+// awaitTurn waits until Rate allows another request. Turns that have passed unused are lost, so that a peer
+// that has stalled gets no burst of requests afterwards.
+func (r *run) awaitTurn() {
+	if earliest := time.Now().Add(-timerSlack); r.nextTurn.Before(earliest) {
+		r.nextTurn = earliest
+	}
+	r.pause(time.Until(r.nextTurn))
+	r.nextTurn = r.nextTurn.Add(time.Duration(float64(time.Second) / r.Rate))
+}
+
+// pause waits for d, or until the trial is aborted.
+func (r *run) pause(d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-r.ctx.Done():
+	}
+}
+
+// Ask sends one request with a timeout.
+func Ask(ctx context.Context, server Server, q Question, timeout time.Duration) (Answer, *Failure) {
+	deadline := time.Now().Add(timeout)
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	answer, err := server.Ask(ctx, q)
+	switch failure, isFailure := errors.AsType[*Failure](err); {
+	case err == nil:
+		return answer, nil
+	case !time.Now().Before(deadline):
+		return Answer{}, &Failure{Kind: TimedOut, Code: "timeout", Message: "no answer within " + timeout.String()}
+	case isFailure:
+		return Answer{}, failure
+	}
+	return Answer{}, &Failure{Code: "error", Message: err.Error()}
+}
+
+// askBoth asks the servers one after the other, so that they do not compete for a processor. It returns
+// false if the trial was aborted meanwhile.
+func (r *run) askBoth(q *Question, first Side) (answers [2]Answer, replies [2]reply, ok bool) {
+	for _, side := range []Side{first, 1 - first} {
+		start := time.Now()
+		answers[side], replies[side].failure = Ask(r.ctx, r.Servers[side], *q, r.Timeout)
+		replies[side].took = time.Since(start)
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ctx.Err() != nil {
+		return answers, replies, false
+	}
+	if abort := r.errors.record(q, replies, r.MaxErrors); abort != nil {
+		r.abort(abort)
+	}
+	return answers, replies, true
+}
+
+func isAnswered(replies [2]reply) bool {
+	return replies[Peer].failure == nil && replies[Pemba].failure == nil
+}
+
+// compare asks both servers a question of the first step, and records the result.
+func (r *run) compare(q *Question, first Side) {
+	answers, replies, ok := r.askBoth(q, first)
+	if !ok {
+		return
+	}
+	ids := differingEntries(answers[Peer], answers[Pemba])
+	slices.Sort(ids)
+	res := result{question: q, replies: replies, isShorter: len(answers[Pemba].Entries) < len(answers[Peer].Entries)}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case !isAnswered(replies):
+		// There is nothing to compare.
+	case q.Op == bench.Check && answers[Peer].Decision != answers[Pemba].Decision:
+		s := r.suspectFor(*q)
+		s.observe(answers)
+		res.suspects = []*suspect{s}
+	case r.listSuspects+len(ids) > maxListSuspects:
+		res.isCut = true
+	default:
+		r.listSuspects += len(ids)
+		for _, id := range ids {
+			s := r.suspectFor(q.checkOf(id))
+			if s.list == nil || len(ids) < s.siblings {
+				s.list = q
+				s.siblings = len(ids)
+			}
+			res.suspects = append(res.suspects, s)
+		}
+	}
+	r.results = append(r.results, res)
+}
+
+// suspectFor returns the suspect of a check, which all questions that lead to this check share.
+func (r *run) suspectFor(check Question) *suspect {
+	key := check.key()
+	if r.byKey[key] == nil {
+		check.Consistency = FullyConsistent
+		r.byKey[key] = &suspect{check: check, outcome: unverified}
+		r.suspects = append(r.suspects, r.byKey[key])
+	}
+	return r.byKey[key]
+}
+
+// checkEntries checks the entries in which lists have differed. It begins with the lists that differed least,
+// because a list that differs in many entries has probably been cut short.
+func (r *run) checkEntries() {
+	entries := slices.DeleteFunc(slices.Clone(r.suspects), (*suspect).isObserved)
+	if len(entries) == 0 || r.ctx.Err() != nil {
+		return
+	}
+	slices.SortStableFunc(entries, func(a, b *suspect) int { return cmp.Compare(a.siblings, b.siblings) })
+	r.OnStep(CheckingEntries, len(entries))
+	r.each(len(entries), true, lateWork, func(i int) {
+		answers, replies, ok := r.askBoth(&entries[i].check, Peer)
+		switch {
+		case ok && isAnswered(replies):
+			entries[i].observe(answers)
+		case ok:
+			entries[i].outcome = failed
+		}
+	})
+}

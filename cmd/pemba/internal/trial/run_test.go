@@ -1,0 +1,203 @@
+package trial
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strconv"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// These tests script both servers, so that they control time, lag and failures. The tests in package main ask real ones.
+
+// A script is a Server that answers with a function, and records when it was asked.
+type script struct {
+	answer func(ctx context.Context, q Question) (Answer, error)
+
+	mu    sync.Mutex
+	asked []time.Time
+}
+
+func (s *script) Ask(ctx context.Context, q Question) (Answer, error) {
+	s.mu.Lock()
+	s.asked = append(s.asked, time.Now())
+	s.mu.Unlock()
+	return s.answer(ctx, q)
+}
+
+// allowing returns a server that allows the documents for which isAllowed holds. Its lists have those of the first
+// hundred documents, up to limit.
+func allowing(limit int, isAllowed func(doc int, q Question) bool) *script {
+	return &script{answer: func(_ context.Context, q Question) (a Answer, err error) {
+		if q.Op == bench.Check {
+			doc, _ := strconv.Atoi(q.Object.ID)
+			return Answer{Decision: map[bool]Decision{true: Allowed, false: Denied}[isAllowed(doc, q)]}, nil
+		}
+		for doc := 0; doc < 100 && len(a.Entries) < limit; doc++ {
+			if isAllowed(doc, q) {
+				err = a.add(strconv.Itoa(doc), Allowed)
+			}
+		}
+		return a, err
+	}}
+}
+
+func isEven(doc int, _ Question) bool { return doc%2 == 0 }
+
+// failing returns a server like allowing(100, isEven), except that it fails with kind if fails holds.
+func failing(kind FailureKind, fails func(doc int) bool) *script {
+	healthy := allowing(100, isEven)
+	return &script{answer: func(ctx context.Context, q Question) (Answer, error) {
+		if doc, _ := strconv.Atoi(q.Object.ID); !fails(doc) {
+			return healthy.answer(ctx, q)
+		}
+		if kind == TimedOut {
+			<-ctx.Done()
+			return Answer{}, ctx.Err()
+		}
+		return Answer{}, &Failure{Kind: kind, Code: "code", Message: "message"}
+	}}
+}
+
+func checks(n int) (all []Question) {
+	for doc := range n {
+		all = append(all, Question{
+			Op: bench.Check, Object: tuple.Object{Type: "doc", ID: strconv.Itoa(doc)}, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"},
+		})
+	}
+	return all
+}
+
+func runWith(stop context.Context, peer, pemba Server, questions []Question) *Report {
+	return Run(stop, Config{
+		Servers: [2]Server{peer, pemba}, Rate: 20, Callers: 4, Timeout: time.Second, MaxErrors: 0.2,
+		Explain: func(_ context.Context, q Question) string { return "because of " + q.Object.ID },
+		OnStep:  func(Step, int) {}, OnProgress: func(int) {},
+	}, questions)
+}
+
+// expect compares the outcomes and the differences of a report.
+func expect(t *testing.T, r *Report, outcomes string, differences ...string) {
+	t.Helper()
+	got := []string{fmt.Sprintf("%d equal, %d different, %d changing, %d failed, %d unverified", r.Equal, r.Different, r.Changing, r.Failed, r.Unverified)}
+	for _, d := range r.Differences {
+		got = append(got, fmt.Sprintf("%s: %s, %s %s", d.Question, d.Peer, d.Pemba, d.Explanation))
+	}
+	if diff := cmp.Diff(append([]string{outcomes}, differences...), got); diff != "" {
+		t.Errorf("the report differs (-want +got):\n%s", diff)
+	}
+}
+
+// bubble runs a subtest with a simulated clock.
+func bubble(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+}
+
+func TestRun_ReportsOnlyDifferencesThatLast(t *testing.T) {
+	bubble(t, "one in 10,000", func(t *testing.T) {
+		peer := allowing(100, isEven)
+		r := runWith(t.Context(), peer, allowing(100, func(doc int, q Question) bool { return isEven(doc, q) || doc == 7777 }), checks(10_000))
+		expect(t, r, "9999 equal, 1 different, 0 changing, 0 failed, 0 unverified", "doc:7777 view user:ann: denied, allowed because of 7777")
+		if tries := peer.asked[10_000:]; len(tries) != Tries || tries[Tries-1].Sub(tries[0]) < ConfirmTime {
+			t.Errorf("got the tries %v, want %d that span %s", tries, Tries, ConfirmTime)
+		}
+	})
+	bubble(t, "the copy lags by nine seconds", func(t *testing.T) {
+		start := time.Now()
+		lagging := allowing(100, func(doc int, q Question) bool { return isEven(doc, q) && time.Since(start) > 9*time.Second })
+		expect(t, runWith(t.Context(), allowing(100, isEven), lagging, checks(2)), "1 equal, 0 different, 1 changing, 0 failed, 0 unverified")
+	})
+	bubble(t, "the cache of the peer is stale", func(t *testing.T) {
+		stale := allowing(100, func(doc int, q Question) bool { return isEven(doc, q) || q.Consistency != FullyConsistent })
+		expect(t, runWith(t.Context(), stale, allowing(100, isEven), checks(2)), "1 equal, 0 different, 1 changing, 0 failed, 0 unverified")
+	})
+	bubble(t, "every tuple changes all the time", func(t *testing.T) {
+		// A false difference has a chance of about 2^-47 for each question.
+		coin := func(int, Question) bool { return rand.N(2) == 0 }
+		if r := runWith(t.Context(), allowing(100, coin), allowing(100, coin), checks(3000)); r.Equal+r.Changing != 3000 || r.Changing == 0 {
+			t.Errorf("got %+v, want only equal and changing answers", r.Figures)
+		}
+	})
+	bubble(t, "a try fails", func(t *testing.T) {
+		requests := 0
+		flaky := failing(Broken, func(int) bool { requests++; return requests == 3 })
+		r := runWith(t.Context(), flaky, allowing(100, func(int, Question) bool { return false }), checks(1))
+		expect(t, r, "0 equal, 1 different, 0 changing, 0 failed, 0 unverified", "doc:0 view user:ann: allowed, denied because of 0")
+	})
+	bubble(t, "all tries fail", func(t *testing.T) {
+		requests := 0
+		down := failing(Broken, func(int) bool { requests++; return requests > 1 })
+		expect(t, runWith(t.Context(), down, allowing(100, func(int, Question) bool { return false }), checks(1)),
+			"0 equal, 0 different, 0 changing, 1 failed, 0 unverified")
+	})
+}
+
+func TestRun_ChecksTheEntriesInWhichListsDiffer(t *testing.T) {
+	list := checks(1)[0].ListFor(bench.ListObjects)
+	bubble(t, "the peer cuts its list", func(t *testing.T) {
+		peer := allowing(10, isEven)
+		r := runWith(t.Context(), peer, allowing(100, isEven), []Question{list, list})
+		expect(t, r, "2 equal, 0 different, 0 changing, 0 failed, 0 unverified")
+		if r.UnevenLists != 2 || r.ShorterLists != 0 || len(peer.asked) != 2+40 {
+			t.Errorf("got %d uneven lists, %d shorter in pemba, and %d requests; want 2, 0 and 42", r.UnevenLists, r.ShorterLists, len(peer.asked))
+		}
+	})
+	bubble(t, "each side has an entry too many", func(t *testing.T) {
+		peer := allowing(10, func(doc int, q Question) bool { return isEven(doc, q) || doc == 3 })
+		pemba := allowing(100, func(doc int, q Question) bool { return isEven(doc, q) || doc == 91 })
+		expect(t, runWith(t.Context(), peer, pemba, []Question{list}), "0 equal, 1 different, 0 changing, 0 failed, 0 unverified",
+			"doc:3 view user:ann: allowed, denied because of 3", "doc:91 view user:ann: denied, allowed because of 91")
+	})
+}
+
+func TestRun_ProtectsThePeer(t *testing.T) {
+	bubble(t, "no step exceeds the rate, not even after a stall", func(t *testing.T) {
+		peer := failing(TimedOut, func(doc int) bool { return doc >= 10 && doc < 14 })
+		runWith(t.Context(), peer, allowing(100, func(int, Question) bool { return true }), append(checks(99), checks(2)[1].ListFor(bench.ListObjects)))
+		for i := range peer.asked[1:] {
+			if gap := peer.asked[i+1].Sub(peer.asked[i]); gap < time.Second/20-timerSlack {
+				t.Fatalf("request %d follows its predecessor after %s", i+1, gap)
+			}
+		}
+	})
+	for name, kind := range map[string]FailureKind{"errors": Broken, "timeouts": TimedOut, "refusals": Refused} {
+		bubble(t, name, func(t *testing.T) {
+			peer := failing(kind, func(doc int) bool { return doc >= 500 })
+			r := runWith(t.Context(), peer, allowing(100, func(doc int, q Question) bool { return isEven(doc, q) || doc == 1 }), checks(1000))
+			expect(t, r, "499 equal, 0 different, 0 changing, 21 failed, 1 unverified")
+			if r.Abort == nil || r.Abort.Side != Peer || len(peer.asked) > 525 || r.Errors[0].IsTimeout != (kind == TimedOut) {
+				t.Errorf("got the abort %+v and the errors %+v after %d requests", r.Abort, r.Errors, len(peer.asked))
+			}
+		})
+	}
+	bubble(t, "some questions are invalid", func(t *testing.T) {
+		isInvalid := func(doc int) bool { return doc%200 < 50 }
+		r := runWith(t.Context(), failing(Refused, isInvalid), failing(Refused, isInvalid), checks(1000))
+		expect(t, r, "750 equal, 0 different, 0 changing, 250 failed, 0 unverified")
+	})
+	bubble(t, "all questions are invalid", func(t *testing.T) {
+		isInvalid := func(int) bool { return true }
+		r := runWith(t.Context(), failing(Refused, isInvalid), failing(Refused, isInvalid), checks(1000))
+		expect(t, r, "0 equal, 0 different, 0 changing, 100 failed, 0 unverified")
+	})
+}
+
+func TestRun_ReportsWhatItHasWhenItIsStopped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stop, cancel := context.WithTimeout(t.Context(), 30*time.Second-time.Second/40)
+		defer cancel()
+		start := time.Now()
+		r := runWith(stop, allowing(100, isEven), allowing(100, func(int, Question) bool { return true }), checks(10_000))
+		if r.Unasked != 9400 || r.Equal != 300 || r.Different < 190 || r.Different+r.Unverified != 300 || r.Unverified == 0 || time.Since(start) > 90*time.Second {
+			t.Errorf("got %+v and %d unasked questions after %s", r.Figures, r.Unasked, time.Since(start))
+		}
+	})
+}

@@ -1,0 +1,106 @@
+package trial
+
+import (
+	"context"
+	"fmt"
+)
+
+// UserAgent identifies the requests of a trial in the logs of both servers.
+const UserAgent = "pemba-trial"
+
+// An API names the kind of the peer. A trial calls both servers through it.
+type API string
+
+// These are the APIs.
+const (
+	OpenFGAAPI API = "OpenFGA"
+	SpiceDBAPI API = "SpiceDB"
+)
+
+// A Server answers questions through the API of OpenFGA or SpiceDB. It is safe for concurrent use.
+type Server interface {
+	// Ask sends one request, which changes nothing, and does not repeat it. Its errors are of type *Failure.
+	Ask(context.Context, Question) (Answer, error)
+}
+
+// A Decision is the answer to a check.
+type Decision string
+
+// These are the decisions. Only SpiceDB's API has conditional ones.
+const (
+	Allowed     Decision = "allowed"
+	Denied      Decision = "denied"
+	Conditional Decision = "conditional"
+)
+
+// An Answer is the result of a check or of a list.
+type Answer struct {
+	// Decision is empty for a list.
+	Decision Decision
+
+	// Entries maps each ID in a list to its decision. A subject that a wildcard excludes is Denied.
+	Entries map[string]Decision
+}
+
+// maxEntries limits the entries of one list, and so its memory.
+const maxEntries = 1_000_000
+
+// add adds an entry to a list. SpiceDB may send an ID once for each way to it, and then Allowed prevails.
+func (a *Answer) add(id string, d Decision) error {
+	if a.Entries == nil {
+		a.Entries = map[string]Decision{}
+	}
+	if len(a.Entries) == maxEntries {
+		return &Failure{Kind: Refused, Code: "too long", Message: fmt.Sprintf("the list has more than %d entries, which is too long to compare", maxEntries)}
+	}
+	if a.Entries[id] != Allowed {
+		a.Entries[id] = d
+	}
+	return nil
+}
+
+// differingEntries returns the IDs that only one list has, or that have different decisions.
+func differingEntries(a, b Answer) (ids []string) {
+	for id, decision := range a.Entries {
+		if b.Entries[id] != decision {
+			ids = append(ids, id)
+		}
+	}
+	for id := range b.Entries {
+		if a.Entries[id] == "" {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// A Failure is the error of one request.
+type Failure struct {
+	Kind FailureKind
+
+	// Code is the HTTP status, the gRPC code or a similar short text. A report groups failures by it.
+	Code    string
+	Message string
+}
+
+func (f *Failure) Error() string { return f.Code + ": " + f.Message }
+
+// A FailureKind says what a Failure means.
+type FailureKind uint8
+
+const (
+	// Broken means that the server is unreachable or overloaded, or has a fault.
+	Broken FailureKind = iota
+
+	// TimedOut means that the deadline of the client or of the server has passed.
+	TimedOut
+
+	// Refused means that the question is invalid, or that it lacks context.
+	Refused
+
+	// Unauthorized means that the server does not accept the key.
+	Unauthorized
+
+	// NotFound means that the store does not exist.
+	NotFound
+)

@@ -1,0 +1,135 @@
+package trial
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/client/failover"
+)
+
+// SpiceDB is a Server that has SpiceDB's gRPC API.
+type SpiceDB struct {
+	// Conn adds the key of this server. It must not repeat requests.
+	Conn grpc.ClientConnInterface
+
+	// Tenant is the tenant in pemba. If it is empty, the requests name none.
+	Tenant string
+}
+
+// Ask implements Server. The API has no contextual tuples, so q must have none.
+func (s SpiceDB) Ask(ctx context.Context, q Question) (Answer, error) {
+	if s.Tenant != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, failover.TenantHeader, s.Tenant)
+	}
+	// Canceling ends a stream that was not read to its end.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	answer, err := askSpiceDB(ctx, v1.NewPermissionsServiceClient(s.Conn), q)
+	if err == nil || errors.As(err, new(*Failure)) {
+		return answer, err
+	}
+	st := status.Convert(err)
+	f := &Failure{Code: st.Code().String(), Message: st.Message()}
+	switch st.Code() {
+	case codes.DeadlineExceeded:
+		f.Kind = TimedOut
+	case codes.InvalidArgument, codes.FailedPrecondition:
+		f.Kind = Refused
+	case codes.Unauthenticated, codes.PermissionDenied:
+		f.Kind = Unauthorized
+	}
+	return answer, f
+}
+
+func askSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, q Question) (answer Answer, err error) {
+	context, err := contextMessage(q.Context)
+	if err != nil {
+		return answer, err
+	}
+	object := &v1.ObjectReference{ObjectType: q.Object.Type, ObjectId: q.Object.ID}
+	subject := &v1.SubjectReference{Object: &v1.ObjectReference{ObjectType: q.Subject.Type, ObjectId: q.Subject.ID}, OptionalRelation: q.Subject.Relation}
+	consistency := &v1.Consistency{Requirement: &v1.Consistency_MinimizeLatency{MinimizeLatency: true}}
+	if q.Consistency == FullyConsistent {
+		consistency.Requirement = &v1.Consistency_FullyConsistent{FullyConsistent: true}
+	}
+	switch q.Op {
+	case bench.ListObjects:
+		stream, err := service.LookupResources(ctx, &v1.LookupResourcesRequest{
+			ResourceObjectType: q.Object.Type, Permission: q.Permission, Subject: subject, Context: context, Consistency: consistency, OptionalLimit: q.Limit,
+		})
+		if err == nil {
+			err = receiveAll(stream, func(m *v1.LookupResourcesResponse) error {
+				return answer.add(m.GetResourceObjectId(), listedDecision(m.GetPermissionship()))
+			})
+		}
+		return answer, err
+	case bench.ListSubjects:
+		stream, err := service.LookupSubjects(ctx, &v1.LookupSubjectsRequest{
+			Resource: object, Permission: q.Permission, SubjectObjectType: q.Subject.Type, OptionalSubjectRelation: q.Subject.Relation,
+			Context: context, Consistency: consistency,
+		})
+		if err == nil {
+			err = receiveAll(stream, answer.addSubject)
+		}
+		return answer, err
+	}
+	reply, err := service.CheckPermission(ctx, &v1.CheckPermissionRequest{
+		Resource: object, Permission: q.Permission, Subject: subject, Context: context, Consistency: consistency,
+	})
+	answer.Decision = spiceDBDecisions[reply.GetPermissionship()]
+	if err == nil && answer.Decision == "" {
+		err = &Failure{Code: "malformed response", Message: "the response has no permissionship"}
+	}
+	return answer, err
+}
+
+var spiceDBDecisions = map[v1.CheckPermissionResponse_Permissionship]Decision{
+	v1.CheckPermissionResponse_PERMISSIONSHIP_HAS_PERMISSION:         Allowed,
+	v1.CheckPermissionResponse_PERMISSIONSHIP_NO_PERMISSION:          Denied,
+	v1.CheckPermissionResponse_PERMISSIONSHIP_CONDITIONAL_PERMISSION: Conditional,
+}
+
+func listedDecision(p v1.LookupPermissionship) Decision {
+	if p == v1.LookupPermissionship_LOOKUP_PERMISSIONSHIP_CONDITIONAL_PERMISSION {
+		return Conditional
+	}
+	return Allowed
+}
+
+// addSubject adds a result of LookupSubjects, and the subjects that it excludes if it is a wildcard.
+func (a *Answer) addSubject(m *v1.LookupSubjectsResponse) error {
+	for _, excluded := range m.GetExcludedSubjects() {
+		decision := Denied
+		if listedDecision(excluded.GetPermissionship()) == Conditional {
+			decision = Conditional
+		}
+		if err := a.add(excluded.GetSubjectObjectId(), decision); err != nil {
+			return err
+		}
+	}
+	return a.add(m.GetSubject().GetSubjectObjectId(), listedDecision(m.GetSubject().GetPermissionship()))
+}
+
+// receiveAll calls visit for each message of a stream, until one of them fails.
+func receiveAll[M any](stream grpc.ServerStreamingClient[M], visit func(*M) error) error {
+	for {
+		m, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err == nil {
+			err = visit(m)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}

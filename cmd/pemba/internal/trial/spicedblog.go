@@ -1,0 +1,93 @@
+package trial
+
+import (
+	"bytes"
+	"cmp"
+	"regexp"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A spiceDBRequest has the fields that matter in all of SpiceDB's requests for checks and lists. SpiceDB logs
+// its Go structs with package encoding/json, so protojson cannot read them.
+type spiceDBRequest struct {
+	Consistency struct {
+		Requirement struct{ FullyConsistent bool }
+	}
+	Resource   spiceDBObject
+	Permission string
+	Subject    struct {
+		Object   spiceDBObject
+		Relation string `json:"optional_relation"`
+	}
+	Context *structpb.Struct
+
+	// Items belongs to a batch.
+	Items []spiceDBRequest
+
+	// The remaining fields belong to lists.
+	ResourceType    string `json:"resource_object_type"`
+	SubjectType     string `json:"subject_object_type"`
+	SubjectRelation string `json:"optional_subject_relation"`
+	Limit           uint32 `json:"optional_limit"`
+}
+
+type spiceDBObject struct {
+	Type string `json:"object_type"`
+	ID   string `json:"object_id"`
+}
+
+var (
+	colorCode = regexp.MustCompile(`\x1b\[[0-9;]*m`)
+
+	// spiceDBMethod and spiceDBContent find their fields in JSON, and in the format "console".
+	spiceDBMethod  = regexp.MustCompile(`grpc\.method(?:"\s*:\s*"|=)(\w+)`)
+	spiceDBContent = regexp.MustCompile(`grpc\.request\.content(?:"\s*:\s*|=)\{`)
+)
+
+// parseSpiceDBLine returns the questions in a line of SpiceDB's log. A request with a token becomes one with the
+// default consistency.
+func parseSpiceDBLine(line []byte) (questions []Question, err error) {
+	if bytes.IndexByte(line, '\x1b') >= 0 {
+		line = colorCode.ReplaceAll(line, nil)
+	}
+	method, content := spiceDBMethod.FindSubmatch(line), spiceDBContent.FindIndex(line)
+	if method == nil || content == nil {
+		return nil, skipUnreadable
+	}
+	op, isQuestion := spiceDBOps[string(method[1])]
+	if !isQuestion {
+		return nil, skipOtherMethod
+	}
+	var request spiceDBRequest
+	if err := decodeObject(line[content[0]:], &request); err != nil {
+		return nil, err
+	}
+	items := request.Items
+	if len(items) == 0 {
+		items = []spiceDBRequest{request}
+	}
+	for _, r := range items {
+		q := Question{
+			Op: op, Object: tuple.Object{Type: cmp.Or(r.ResourceType, r.Resource.Type), ID: r.Resource.ID}, Permission: r.Permission,
+			Subject: tuple.Subject{Type: cmp.Or(r.SubjectType, r.Subject.Object.Type), ID: r.Subject.Object.ID, Relation: cmp.Or(r.SubjectRelation, r.Subject.Relation)},
+			Context: contextText(r.Context), Limit: r.Limit,
+		}
+		if q.Object.Type == "" || q.Permission == "" || q.Subject.Type == "" {
+			return nil, skipUnreadable
+		}
+		if request.Consistency.Requirement.FullyConsistent {
+			q.Consistency = FullyConsistent
+		}
+		questions = append(questions, q)
+	}
+	return questions, nil
+}
+
+var spiceDBOps = map[string]bench.Op{
+	"CheckPermission": bench.Check, "CheckBulkPermissions": bench.Check, "BulkCheckPermission": bench.Check,
+	"LookupResources": bench.ListObjects, "LookupSubjects": bench.ListSubjects,
+}

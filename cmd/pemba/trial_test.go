@@ -1,0 +1,148 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/test/harness"
+)
+
+// These tests use a second pemba as the other server. trialexternal_test.go uses the real ones.
+
+// trialResult has the parts of a trial's JSON report that tests compare.
+type trialResult struct {
+	Summary                                                   string
+	Questions, Equal, Different, Changing, Failed, Unverified int
+	UnevenLists                                               int `json:"uneven_lists"`
+	Permissions                                               []struct{ Operation, Permission string }
+	Differences                                               []struct{ Question, Peer, Pemba, Explanation string }
+}
+
+// runTrial runs a trial with pemba at addr, and fails unless it has the given exit status.
+func runTrial(t *testing.T, status int, addr string, args ...string) (r trialResult, stdout string) {
+	t.Helper()
+	out := filepath.Join(t.TempDir(), "trial.json")
+	got, stdout, stderr := pemba("", append([]string{"bench", "--addr", addr, "--out", out, "--rate", "5000", "--timeout", "1m"}, args...)...)
+	if got != status {
+		t.Fatalf("got the status %d, want %d:\n%s%s", got, status, stderr, stdout)
+	}
+	data, err := os.ReadFile(out)
+	harness.NoError(t, err)
+	harness.NoError(t, json.Unmarshal(data, &r))
+	return r, stdout
+}
+
+func tempFile(t *testing.T, name, text string) string {
+	path := filepath.Join(t.TempDir(), name)
+	harness.NoError(t, os.WriteFile(path, []byte(text), 0o600))
+	return path
+}
+
+// copiedStore returns a store with some tuples, and the address of a pemba that has a copy of it.
+func copiedStore(t *testing.T) (s fgaStore, target string) {
+	s, target = newFGAStore(t, openServer(t), "shop"), openServer(t)
+	s.model(newerModel)
+	s.write("writes", "", "doc:a viewer user:ann", "doc:b viewer user:bob")
+	startStoreMove(t.Context(), "http://"+s.addr, target).expect(t, cli.ExitOK, "equals the source")
+	return s, target
+}
+
+func TestTrial_SendsEachServerOnlyItsOwnKeyAndOnlyQuestions(t *testing.T) {
+	t.Parallel()
+	store, target := copiedStore(t)
+	var mu sync.Mutex
+	seen := map[string]bool{}
+	spy := func(name, addr string) string {
+		return proxyTo(t, addr, func(_ http.ResponseWriter, r *http.Request) bool {
+			mu.Lock()
+			defer mu.Unlock()
+			seen[fmt.Sprint(name, " ", r.Method, " ", strings.Replace(r.URL.Path, store.id, "ID", 1), " ", r.Header.Values("Authorization"))] = true
+			r.Header.Del("Authorization")
+			return false
+		})
+	}
+	args := []string{"--questions", tempFile(t, "questions", "doc:a viewer user:ann\ndoc:a viewer user:bob\n"), "--against", spy("peer", store.addr)}
+	own := strings.TrimPrefix(spy("pemba", target), "http://")
+	for flags, want := range map[[2]string]string{
+		{"--key", "ours"}: "map[peer POST /stores/ID/check []:true pemba GET /stores [Bearer ours]:true pemba POST /stores/ID/check [Bearer ours]:true]",
+		{"--against-key-file", tempFile(t, "key", "theirs\n")}: "map[peer POST /stores/ID/check [Bearer theirs]:true " +
+			"pemba GET /stores []:true pemba POST /stores/ID/check []:true]",
+	} {
+		_, stdout := runTrial(t, cli.ExitOK, own, append(flags[:], args...)...)
+		mu.Lock()
+		if got := fmt.Sprint(seen); got != want || !strings.HasPrefix(stdout, "2 of 2 answers were equal; OpenFGA took ") {
+			t.Errorf("%s: got the requests\n%s, want\n%s\n%s", flags[0], got, want, stdout)
+		}
+		clear(seen)
+		mu.Unlock()
+	}
+}
+
+func TestTrial_MakesUpChecksAndLists(t *testing.T) {
+	t.Parallel()
+	store, target := copiedStore(t)
+	// A store answers SpiceDB's API, too, but only the copy is told the tenant.
+	source := openServer(t)
+	for _, addr := range []string{source, target} {
+		for _, step := range [][]string{
+			{"definition user {}\ndefinition doc {\n relation viewer: user | user:*\n}\n", "schema", "write", "-"},
+			{"", "tuple", "write", "doc:a#viewer@user:ann", "doc:b#viewer@user:bob", "doc:c#viewer@user:*"},
+		} {
+			if status, _, stderr := pemba(step[0], append(step[1:], "--addr", addr, "--timeout", "1m")...); status != cli.ExitOK {
+				t.Fatal(stderr)
+			}
+		}
+	}
+	for _, against := range []string{"http://" + store.addr, source} {
+		page := filepath.Join(t.TempDir(), "trial.html")
+		r, _ := runTrial(t, cli.ExitOK, target, "--permission", "doc#viewer", "--against", against, "--html", page)
+		html, err := os.ReadFile(page)
+		harness.NoError(t, err)
+		if r.Equal != 100 || len(r.Permissions) != 3 || !strings.Contains(string(html), "<h1>"+r.Summary) {
+			t.Errorf("%s: got %+v, want 100 equal answers to three operations, and the summary on the page", against, r)
+		}
+	}
+}
+
+func TestTrial_SaysWhatIsWrong(t *testing.T) {
+	t.Parallel()
+	store, target := copiedStore(t)
+	questions := tempFile(t, "questions", strings.Repeat("doc:a viewer user:ann\n", 1000))
+	peer := "http://" + store.addr
+	failAfter := func(healthy, status int) string {
+		var mu sync.Mutex
+		return proxyTo(t, store.addr, func(w http.ResponseWriter, _ *http.Request) bool {
+			mu.Lock()
+			defer mu.Unlock()
+			healthy--
+			if healthy < 0 {
+				w.Header().Set("Location", "http://"+target)
+				w.WriteHeader(status)
+			}
+			return healthy < 0
+		})
+	}
+	for want, args := range map[string][]string{
+		"--against needs --questions":                    {"--against", peer},
+		"--against-key-file requires --against":          {"--questions", questions, "--against-key-file", questions},
+		"--consistency has no effect with --against":     {"--questions", questions, "--against", peer, "--consistency", "latest"},
+		`--op "write": with --against`:                   {"--questions", questions, "--against", peer, "--op", "write"},
+		"--rate 0: with --against":                       {"--questions", questions, "--against", peer, "--rate", "0"},
+		"refusing to send the key to openfga.invalid":    {"--questions", questions, "--against", "http://openfga.invalid", "--against-key-file", questions},
+		"no complete copy of 01ARZ3NDEKTSV4RRFFQ69G5FAV": {"--questions", questions, "--against", peer, "--tenant", "01ARZ3NDEKTSV4RRFFQ69G5FAV"},
+		"Unauthorized; check --against-key-file":         {"--questions", questions, "--against", failAfter(0, http.StatusUnauthorized)},
+		"HTTP 307":                                       {"--questions", questions, "--against", failAfter(0, http.StatusTemporaryRedirect)},
+		"the trial has stopped, because 21 of the last":  {"--questions", questions, "--against", failAfter(5, http.StatusServiceUnavailable), "--rate", "5000"},
+		"is a log of SpiceDB, but":                       {"--questions", "internal/trial/testdata/spicedb.json.log", "--against", peer},
+		"only with --grpc-log-requests-enabled":          {"--questions", tempFile(t, "log", `{"level":"info"}`+"\n"), "--against", store.addr},
+	} {
+		expectCommand(t, target, cli.ExitError, want, append([]string{"bench"}, args...)...)
+	}
+}
