@@ -9,9 +9,9 @@ export default {
     {
       begin: "^\\$ ",
       beginCaptures: { 0: { name: "comment" } },
-      end: "(?<!\\\\)$",
+      end: "(?<![\\\\\\n])$",
       contentName: "markup.bold",
-      patterns: [{ begin: "'(?=\\{)", end: "'" }, { match: "\\\\\\n" }],
+      patterns: [{ begin: "'(?=\\{)", end: "'" }],
     },
     { name: "entity.name.tag", match: "^(allowed$|yes:)" },
     { name: "keyword", match: "^(denied$|no:)" },
