@@ -16,7 +16,8 @@ import (
 	"syscall"
 )
 
-// A Node is a "pemba serve" process with a temporary data directory, unless its flags name a database.
+// A Node is a "pemba serve" process with a temporary data directory, unless its flags name a database or
+// make it an edge.
 type Node struct {
 	// Addr is the address on which the node serves clients.
 	Addr string
@@ -50,7 +51,7 @@ func (n *Node) Start(ctx context.Context) error {
 	if !slices.Contains(n.flags, "--log-level") {
 		args = append(args, "--log-level", "warn")
 	}
-	if !slices.Contains(n.flags, "--database") {
+	if !slices.Contains(n.flags, "--database") && !slices.Contains(n.flags, "--follow") {
 		args = append(args, "--data-dir", n.dir)
 	}
 	n.cmd = exec.CommandContext(ctx, n.binary, args...)

@@ -25,9 +25,6 @@ const (
 // Workloads lists all workloads.
 var Workloads = []string{IAM, Docs, Social, Nested, Fanout, Teams}
 
-// ComparedWorkloads lists the workloads in which pemba is compared with other servers.
-var ComparedWorkloads = []string{IAM, Docs, Social, Nested}
-
 // A Plan describes a population. A zero field selects the workload's default. It is an error to set a
 // field that does not apply to the workload.
 type Plan struct {

@@ -10,6 +10,8 @@ type Bars struct {
 	Axis Axis
 	// Format returns the text at the end of a bar.
 	Format func(float64) string
+	// IsNarrow selects a width at which the text stays readable on a phone. Names and title must then be short.
+	IsNarrow bool
 }
 
 // A Group is a labelled set of bars. It has one value for each of Bars.Names.
@@ -18,16 +20,22 @@ type Group struct {
 	Values []float64
 	// Color is the index of the color of the first bar.
 	Color int
+	// Missing maps the index of a value that does not exist to the text that replaces its bar.
+	Missing map[int]string
 }
 
 // SVG returns the drawing. There must be at least one value.
 func (c Bars) SVG() string {
 	// All sizes are in pixels.
 	const (
-		left, right = 150.0, 70.0 // margins
-		bar         = 17.0        // the height of a bar
-		gap         = 10.0        // the space between groups
+		bar = 17.0 // the height of a bar
+		gap = 10.0 // the space between groups
 	)
+	// left and right are the margins, and legend is where the legend begins.
+	width, left, right, legend := width, 150.0, 70.0, 150.0
+	if c.IsNarrow {
+		width, left, right, legend = 440, 128, 44, 12
+	}
 	origin := 1.0
 	if c.Axis.IsLinear {
 		origin = 0
@@ -55,7 +63,6 @@ func (c Bars) SVG() string {
 	b.text((left+width-right)/2, bottom+32, "middle", c.Axis.Label)
 
 	if len(c.Names) > 1 {
-		legend := left
 		for i, name := range c.Names {
 			b.bar(legend, 34, 11, 11, colors[i%len(colors)])
 			b.text(legend+16, 44, "start", name)
@@ -68,6 +75,10 @@ func (c Bars) SVG() string {
 		y := top + step*float64(k)
 		b.text(left-8, y+(step-gap)/2+3, "end", g.Name)
 		for i, v := range g.Values {
+			if text, ok := g.Missing[i]; ok {
+				b.text(left+5, y+bar*float64(i)+12, "start", text)
+				continue
+			}
 			end := x(max(v, origin))
 			b.bar(left, y+bar*float64(i), end-left, bar-2, colors[(g.Color+i)%len(colors)])
 			b.text(end+5, y+bar*float64(i)+12, "start", c.Format(v))

@@ -64,7 +64,11 @@ func (f *fakeSpice) WriteSchema(_ context.Context, r *v1.WriteSchemaRequest) (*v
 }
 
 func fromSpice(r *v1.Relationship) tuple.Tuple {
-	return tuple.Tuple{Object: fromReference(r.GetResource()), Relation: r.GetRelation(), Subject: fromSubject(r.GetSubject())}
+	t := tuple.Tuple{Object: fromReference(r.GetResource()), Relation: r.GetRelation(), Subject: fromSubject(r.GetSubject())}
+	if expires := r.GetOptionalExpiresAt(); expires != nil {
+		t.Expires = expires.AsTime().UnixNano()
+	}
+	return t
 }
 
 func fromReference(o *v1.ObjectReference) tuple.Object {

@@ -8,8 +8,9 @@ import (
 	"github.com/pemba-authz/pemba/schema"
 )
 
-// modelOf converts a schema to an equivalent OpenFGA model. It omits subject types with a caveat or an
-// expiry, because no compared workload uses them. It fails on features that OpenFGA lacks.
+// modelOf converts a schema to an equivalent OpenFGA model. It omits subject types with a caveat, because
+// no workload uses them. It drops expiry, which OpenFGA lacks. That changes no answer, because no tuple of a
+// workload expires before 2100. It fails on other features that OpenFGA lacks.
 func modelOf(s *schema.Schema) ([]*fga.TypeDefinition, error) {
 	var types []*fga.TypeDefinition
 	for _, d := range s.Definitions {
@@ -26,7 +27,7 @@ func modelOf(s *schema.Schema) ([]*fga.TypeDefinition, error) {
 			}
 			direct := references(r.Types)
 			if len(direct) == 0 {
-				return nil, fmt.Errorf("%s#%s: it has no subjects without a caveat or an expiry", d.Name, r.Name)
+				return nil, fmt.Errorf("%s#%s: it has no subjects without a caveat", d.Name, r.Name)
 			}
 			typ.Relations[r.Name] = &fga.Userset{Userset: &fga.Userset_This{This: &fga.DirectUserset{}}}
 			metadata[r.Name] = &fga.RelationMetadata{DirectlyRelatedUserTypes: direct}
@@ -39,20 +40,25 @@ func modelOf(s *schema.Schema) ([]*fga.TypeDefinition, error) {
 	return types, nil
 }
 
-// references converts the subject types of a relation, leaving out those with a caveat or an expiry.
+// references converts the subject types of a relation, leaving out those with a caveat.
 func references(restrictions []schema.TypeRestriction) []*fga.RelationReference {
 	var all []*fga.RelationReference
+	seen := make(map[string]bool)
 	for _, t := range restrictions {
 		reference := &fga.RelationReference{Type: t.Type}
 		switch {
-		case t.Caveat != "" || t.Expiration:
+		case t.Caveat != "":
 			continue
 		case t.Wildcard:
 			reference.RelationOrWildcard = &fga.RelationReference_Wildcard{Wildcard: &fga.Wildcard{}}
 		case t.Relation != "":
 			reference.RelationOrWildcard = &fga.RelationReference_Relation{Relation: t.Relation}
 		}
-		all = append(all, reference)
+		// A relation may allow a type both with and without expiry.
+		if key := reference.String(); !seen[key] {
+			seen[key] = true
+			all = append(all, reference)
+		}
 	}
 	return all
 }

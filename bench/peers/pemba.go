@@ -28,11 +28,15 @@ func openPemba(addr, token string, connections int, c consistency) (*pembaServer
 	if err != nil {
 		return nil, err
 	}
+	return newPemba(conns, c), nil
+}
+
+func newPemba(conns []*grpc.ClientConn, c consistency) *pembaServer {
 	s := &pembaServer{conns: conns, level: &pb.Consistency{Level: &pb.Consistency_Any{Any: &pb.Consistency_AnyLevel{}}}}
 	if c == full {
 		s.level = &pb.Consistency{Level: &pb.Consistency_Latest{Latest: &pb.Consistency_LatestLevel{}}}
 	}
-	return s, nil
+	return s
 }
 
 func (s *pembaServer) install(ctx context.Context, p *bench.Population) (time.Duration, error) {

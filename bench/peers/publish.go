@@ -27,9 +27,9 @@ type setting struct {
 	rounds   int
 	// agreed is the number of questions whose answers are compared before measuring.
 	agreed int
-	// otherOps lists the operations, besides checks, that are compared with other servers.
-	otherOps []bench.Op
-	// commits is the number of transactions whose delay through a sync is measured.
+	// isChecksOnly leaves lists and writes out of the comparisons with other servers.
+	isChecksOnly bool
+	// commits is the number of transactions whose delay through a sync, or to an edge, is measured.
 	commits int
 }
 
@@ -38,15 +38,15 @@ type setting struct {
 var settings = map[string]setting{
 	"full": {
 		peerTuples: 100_000, tuples: 1_000_000, sizes: []int{1e5, 1e6, 1e7, 5e7},
-		duration: 3 * time.Second, rounds: 3, agreed: 100, commits: 500, otherOps: []bench.Op{bench.ListObjects, bench.Write},
+		duration: 2 * time.Second, rounds: 3, agreed: 100, commits: 500,
 	},
 	"short": {
 		peerTuples: 20_000, tuples: 1_000_000, sizes: []int{1e5, 1e6, 1e7},
-		duration: time.Second, rounds: 3, agreed: 16, commits: 200,
+		duration: time.Second, rounds: 3, agreed: 16, commits: 200, isChecksOnly: true,
 	},
 	"smoke": {
 		peerTuples: 2000, tuples: 2000, sizes: []int{2000, 20_000},
-		duration: 200 * time.Millisecond, rounds: 1, agreed: 4, commits: 10, otherOps: []bench.Op{bench.ListObjects, bench.Write},
+		duration: 200 * time.Millisecond, rounds: 1, agreed: 4, commits: 10,
 	},
 }
 
@@ -61,7 +61,7 @@ type publisher struct {
 }
 
 // runSetting measures the chosen sections and prints them. With --publish, it writes each to the page
-// of results as soon as it is measured, so that a failure loses only one.
+// of results as soon as it is measured. After a failure, it continues with the next section.
 func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 	chosen, err := o.chosenSections()
 	if err != nil {
@@ -81,12 +81,20 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 		titles = append(titles, s.title)
 	}
 	p := &publisher{options: o, setting: settings[o.setting], log: log}
+	var failures []error
 	for _, s := range chosen {
 		fmt.Fprintln(log, "measuring", s.name)
+		start := time.Now()
 		measured := results.Section{Name: s.name, Title: s.title, Origin: p.origin(ctx)}
 		if err := s.measure(ctx, p, &measured); err != nil {
-			return fmt.Errorf("%s: %w", s.name, err)
+			failures = append(failures, fmt.Errorf("the section %s was not measured: %w", s.name, err))
+			if ctx.Err() != nil {
+				break
+			}
+			fmt.Fprintln(log, failures[len(failures)-1])
+			continue
 		}
+		fmt.Fprintln(log, "measured", s.name, "in", time.Since(start).Round(time.Second))
 		if _, err := fmt.Fprintf(out, "## %s\n%s\n", s.title, measured.Markdown()); err != nil {
 			return err
 		}
@@ -97,10 +105,10 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 			return err
 		}
 	}
-	if !o.publish {
-		return nil
+	if o.publish {
+		failures = append(failures, results.UpdatePages("."))
 	}
-	return results.UpdatePages(".")
+	return errors.Join(failures...)
 }
 
 // chosenSections returns the sections of --sections. The default is all of them with --publish, and

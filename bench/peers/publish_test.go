@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -8,19 +9,37 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-func TestResults_ShowTheBestConfiguration(t *testing.T) {
+func TestResults_ShowTheBestConfigurationOrWhyThereIsNone(t *testing.T) {
 	configs := openFGARival.configs
-	m := matchup{rival: openFGARival, rows: []matchupRow{{"nested", "unique", row{point: point{Op: bench.Check}, Systems: map[string]*figures{
-		sameClient: {PerSecond: 20_000}, nativeClient: {PerSecond: 30_000}, configs[0].name: {PerSecond: 3}, configs[1].name: {PerSecond: 155},
-	}}}}}
-	_, alt := m.chart()
-	for text, want := range map[string]string{
-		alt:                           "nested, unique: 20,000 and 155.",
-		m.markdown(settings["short"]): "| 3 / – / – | **155** / – / – |",
+	checks := point{Op: bench.Check}
+	late := failureOf(timedOut(rivalTimeout))
+	m := matchup{rival: openFGARival, rows: []matchupRow{
+		{"nested", unique, row{point: checks, Systems: map[string]*figures{
+			pembaName: {PerSecond: 20_000}, configs[0].name: {PerSecond: 0.42}, configs[1].name: {PerSecond: 155},
+		}, Failed: map[string]failure{configs[2].name: failureOf(errors.New("out of\n`order`"))}}},
+		{"fanout", unique, row{point: checks, Systems: map[string]*figures{pembaName: {PerSecond: 9000}},
+			Failed: map[string]failure{configs[0].name: late, configs[1].name: late, configs[2].name: late}}},
+	}}
+	svg, alt := m.chart()
+	page := m.markdown(settings["short"])
+	for _, c := range []struct{ text, want string }{
+		{alt, "nested, unique: 20,000 and 155. fanout, unique: 9,000, and OpenFGA timed out."},
+		{svg, ">OpenFGA timed out<"},
+		{page, "| 0.42 / – / – | **155** / – / – | failed |"},
+		{page, "| 9,000 / – / – | timed out | timed out | timed out |"},
+		{page, "(nested: check unique): `out of 'order'`\n"},
+		{page, "OpenFGA has no expiry"},
 	} {
-		if !strings.Contains(text, want) {
-			t.Errorf("%q is missing in:\n%s", want, text)
+		if !strings.Contains(c.text, c.want) {
+			t.Errorf("%q is missing in:\n%s", c.want, c.text)
 		}
+	}
+}
+
+func TestRatio_ComparesWithinEachRound(t *testing.T) {
+	ours, theirs := &figures{Rounds: []float64{10, 60, 90}}, &figures{Rounds: []float64{20, 150, 100}}
+	if got := formatShare(ours.ratio(theirs)); got != "50 %" {
+		t.Errorf("got %s, want 50 %%", got)
 	}
 }
 

@@ -145,9 +145,9 @@ func (r *row) eachLine(line func(name string, cells []string)) {
 		}
 	}
 	for i, name := range systemNames {
-		if reason := r.Failed[name]; reason != "" {
+		if f, ok := r.Failed[name]; ok {
 			cells := make([]string, len(systemNames))
-			cells[i] = reason
+			cells[i] = f.Reason
 			line("failed", cells)
 		}
 	}

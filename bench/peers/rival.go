@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/postgres"
 )
 
 // A rival is another server that runs on PostgreSQL, and that a matchup compares with pemba.
@@ -25,14 +26,17 @@ type rival struct {
 	// migrate and serve are the arguments that create the tables and that start a server. The database's
 	// URI is the value of uriFlag.
 	migrate, serve, uriFlag string
-	// configs are all measured, because which is fastest depends on the workload.
+	// configs are all measured, because which is fastest depends on the workload. The first has the rival's
+	// default caches. It is left out of the rows with repeating questions, and the text in notes says why.
 	configs []rivalConfig
 	// open returns a client of the rival's API, which pemba implements too.
 	open func(addr, key string, connections int) (backend, error)
 	// ping waits for the connection, and makes a request that needs no data.
 	ping func(context.Context, *grpc.ClientConn) error
-	// freshness says how old the rival's answers may be.
-	freshness string
+	// share makes a client of a further server use the data that the client of the first has installed.
+	share func(first, further backend)
+	// notes says how old the rival's answers may be. expiry says how it stores the memberships of the workload "teams".
+	notes, expiry string
 	// image is the file for a chart of the results, or empty for no chart.
 	image string
 }
@@ -43,9 +47,10 @@ const (
 	postgresSettings = "shared_buffers=1GB max_connections=400 jit=off track_commit_timestamp=on"
 	// rivalKey is sent to every rival, because SpiceDB does not start without a key.
 	rivalKey = "bench"
+	// rivalTimeout is the time after which a request counts as timed out. OpenFGA's flags repeat it.
+	rivalTimeout = 15 * time.Second
 
-	fgaWithoutCaches = "OpenFGA, no caches"
-	fgaCaches        = "--check-cache-limit 1000000 --check-query-cache-enabled --check-query-cache-ttl 10m --check-iterator-cache-enabled " +
+	fgaCaches = "--check-cache-limit 1000000 --check-query-cache-enabled --check-query-cache-ttl 10m --check-iterator-cache-enabled " +
 		"--check-iterator-cache-ttl 10m --list-objects-iterator-cache-enabled --list-objects-iterator-cache-ttl 10m"
 )
 
@@ -60,7 +65,7 @@ var (
 			"--listUsers-max-results 0 --listUsers-deadline 15s --listObjects-deadline 15s --datastore-max-open-conns 90 --datastore-max-idle-conns 90",
 		uriFlag: "--datastore-uri",
 		configs: []rivalConfig{
-			{fgaWithoutCaches, ""},
+			{"OpenFGA, no caches", ""},
 			{"OpenFGA, caches", fgaCaches},
 			{"OpenFGA, caches and experiments", fgaCaches + " --shared-iterator-enabled " +
 				"--experimentals pipeline_list_objects,enable-check-optimizations,enable-list-objects-optimizations,weighted_graph_check"},
@@ -72,8 +77,13 @@ var (
 			_, err := fga.NewOpenFGAServiceClient(conn).ListStores(ctx, &fga.ListStoresRequest{}, grpc.WaitForReady(true))
 			return err
 		},
-		freshness: "OpenFGA's cached answers may be ten minutes old.",
-		image:     "docs/images/checks.svg",
+		share: func(first, further backend) {
+			from, to := first.(*openFGA), further.(*openFGA) // open has returned both
+			to.store, to.model = from.store, from.model
+		},
+		notes:  "OpenFGA's cached answers may be ten minutes old. Without caches, which is its default, repetition changes nothing.",
+		expiry: "OpenFGA has no expiry, so both servers get the memberships of `teams` without it.",
+		image:  "docs/images/checks.svg",
 	}
 	spiceDBRival = &rival{
 		name:    "SpiceDB",
@@ -82,7 +92,7 @@ var (
 		serve: "serve --grpc-preshared-key " + rivalKey + " --metrics-enabled=false --telemetry-endpoint= --skip-release-check --log-level error " +
 			"--datastore-conn-pool-read-max-open 90 --datastore-conn-pool-read-min-open 90",
 		uriFlag: "--datastore-conn-uri",
-		configs: []rivalConfig{{"SpiceDB", ""}},
+		configs: []rivalConfig{{"SpiceDB, default caches", ""}, {"SpiceDB, long caches", "--datastore-revision-quantization-interval 1h"}},
 		open: func(addr, key string, connections int) (backend, error) {
 			return openSpiceDB(addr, key, connections, fast, false)
 		},
@@ -93,8 +103,12 @@ var (
 			}
 			return err
 		},
-		freshness: "SpiceDB has its default caches. They belong to a revision that changes every\n" +
-			"five seconds, so a repeated question is cheaper only within that time.",
+		share: func(first, further backend) {
+			further.(*spiceDB).lastWrite = first.(*spiceDB).lastWrite // open has returned both
+		},
+		notes: "SpiceDB's caches belong to a revision. With long caches, its answers may be an hour old. By default, the revision changes every five\n" +
+			"seconds. Each turn would then begin with empty caches, so that configuration gets no repeating questions.",
+		expiry: "Both servers get the memberships of `teams` with their expiry.",
 	}
 )
 
@@ -103,33 +117,70 @@ func (r *rival) command(o *options, args, uri string) *exec.Cmd {
 	return exec.Command(r.binary(o), slices.Concat(strings.Fields(args), []string{"--datastore-engine", "postgres", r.uriFlag, uri})...)
 }
 
+// A rivalServer is one configuration of a rival that runs on a database.
+type rivalServer struct {
+	rival   *rival
+	options *options
+	db      *postgres.Server
+	flags   string
+	addr    string
+	system  *system
+	cmd     *exec.Cmd // nil while the server is stopped
+}
+
 // start starts a server and waits until it answers. comparison.end stops it.
-func (r *rival) start(ctx context.Context, c *comparison, uri string, config rivalConfig) (*system, error) {
+func (r *rival) start(ctx context.Context, c *comparison, db *postgres.Server, dbPID int, config rivalConfig) (*system, error) {
 	addr, err := bench.FreeAddress()
 	if err != nil {
 		return nil, err
 	}
-	cmd := r.command(c.options, r.serve+" "+config.flags+" --grpc-addr "+addr, uri)
-	cmd.Stderr = os.Stderr
-	if err := c.startProcess(cmd); err != nil {
-		return nil, err
-	}
-	conns, err := dial(addr, rivalKey, 1)
+	client, err := r.open(addr, rivalKey, c.connections)
 	if err != nil {
 		return nil, err
+	}
+	s := &rivalServer{rival: r, options: c.options, db: db, flags: config.flags, addr: addr}
+	s.system = &system{name: config.name, backend: client, pids: []int{0, dbPID}, isOptional: true, restart: s.restart}
+	c.cleanups = append(c.cleanups, s.kill, client.close)
+	return s.system, s.start(ctx)
+}
+
+// start starts the process and waits until it answers. Its sessions in the database have its address as their name.
+func (s *rivalServer) start(ctx context.Context) error {
+	cmd := s.rival.command(s.options, s.rival.serve+" "+s.flags+" --grpc-addr "+s.addr, s.db.URI()+"&application_name="+s.addr)
+	cmd.Stderr = os.Stderr
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	s.cmd = cmd
+	s.system.pids[0] = cmd.Process.Pid
+	conns, err := dial(s.addr, rivalKey, 1)
+	if err != nil {
+		return err
 	}
 	defer closeAll(conns)
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	if err := r.ping(ctx, conns[0]); err != nil {
-		return nil, fmt.Errorf("wait for %s: %w", r.name, err)
+	if err := s.rival.ping(ctx, conns[0]); err != nil {
+		return fmt.Errorf("wait for %s: %w", s.rival.name, err)
 	}
-	server, err := r.open(addr, rivalKey, c.connections)
-	if err != nil {
-		return nil, err
+	return nil
+}
+
+func (s *rivalServer) kill() {
+	if s.cmd != nil {
+		_ = s.cmd.Process.Kill()
+		_ = s.cmd.Wait()
+		s.cmd = nil
 	}
-	c.cleanups = append(c.cleanups, server.close)
-	return &system{name: config.name, backend: server, pids: []int{cmd.Process.Pid}, isOptional: true}, nil
+}
+
+// restart replaces the process. It also ends the process's queries, which PostgreSQL would otherwise finish.
+func (s *rivalServer) restart(ctx context.Context) error {
+	s.kill()
+	if _, err := s.db.Query("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = '" + s.addr + "'"); err != nil {
+		return err
+	}
+	return s.start(ctx)
 }
 
 // startProcess starts cmd. comparison.end kills it.

@@ -41,6 +41,7 @@ var sections = []section{
 	{"writes", "Durable writes", commands(
 		command{"ROUNDS --op write --callers 16,256", []quoted{{"rate", bench.Write, rate, "writes a second on one node, with the best number of callers"}}},
 		command{"ROUNDS --op write --callers 16,256 --nodes 3", []quoted{{"cluster-rate", bench.Write, rate, "the same on three nodes that share one disk"}}})},
+	{"etcd", "Durable writes beside etcd", measureEtcd},
 	{"capacity", "Capacity of one node", commands(
 		command{"DURATION --p99 10ms --rate 2000", []quoted{{"rate", bench.Check, rate, "checks a second with a p99 of at most 10 ms"}}})},
 	{"failover", "Failover of three nodes", commands(
@@ -53,6 +54,7 @@ var sections = []section{
 		flags: "-bench ^BenchmarkEmbedded$/check -benchtime 3x", unit: "local-cpu-µs", toMicros: 1,
 		figure: "cpu", meaning: "the processor time of a check in `replica`",
 	}.measure},
+	{"edge", "An edge", measureEdge},
 	{"clients", "The clients for TypeScript and Python", measureClients},
 	{"database", "Nodes on PostgreSQL", measureDatabase},
 	{"sync", "Sync with PostgreSQL", measureSync},

@@ -3,8 +3,10 @@ package main
 import (
 	"context"
 	"fmt"
+	"time"
 
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/tuple"
@@ -26,7 +28,11 @@ func spiceSubject(s tuple.Subject) *v1.SubjectReference {
 }
 
 func spiceTuple(t tuple.Tuple) *v1.Relationship {
-	return &v1.Relationship{Resource: spiceObject(t.Object), Relation: t.Relation, Subject: spiceSubject(t.Subject)}
+	r := &v1.Relationship{Resource: spiceObject(t.Object), Relation: t.Relation, Subject: spiceSubject(t.Subject)}
+	if t.Expires != 0 {
+		r.OptionalExpiresAt = timestamppb.New(time.Unix(0, t.Expires))
+	}
+	return r
 }
 
 func spiceUpdates(touch, remove []tuple.Tuple) []*v1.RelationshipUpdate {

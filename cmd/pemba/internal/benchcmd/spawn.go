@@ -6,16 +6,13 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"slices"
 	"strings"
 	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/pemba-authz/pemba/bench"
-	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/internal/system/proc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -23,8 +20,7 @@ import (
 // A spawnedCluster lists the server processes that --spawn has started.
 type spawnedCluster []*bench.Node
 
-// start starts n nodes and waits until all of them are voters. The caller must call stop, even if
-// start fails.
+// start starts n nodes and waits until all of them are voters. The caller must call stop.
 func (c *spawnedCluster) start(ctx context.Context, n int, flags ...string) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -32,55 +28,8 @@ func (c *spawnedCluster) start(ctx context.Context, n int, flags ...string) erro
 	}
 	// Without this, piping the output to head would kill this process and leave the nodes running.
 	signal.Ignore(syscall.SIGPIPE)
-	for i := range n {
-		args := slices.Clone(flags)
-		if n > 1 {
-			addr, err := bench.FreeAddress()
-			if err != nil {
-				return err
-			}
-			args = append(args, "--node-id", fmt.Sprint("n", i+1), "--raft-addr", addr, "--insecure-nodes")
-			// Nodes log warnings about each other when they are stopped.
-			args = append(args, "--log-level", "error")
-		}
-		if i > 0 {
-			args = append(args, "--join", c.addrs())
-		}
-		node, err := bench.StartNode(ctx, self, args...)
-		if err != nil {
-			return err
-		}
-		*c = append(*c, node)
-	}
-	if n == 1 {
-		return nil
-	}
-	return c.awaitVoters(ctx)
-}
-
-func (c spawnedCluster) awaitVoters(ctx context.Context) error {
-	conn, err := failover.Dial(c[0].Addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	ctx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	for tick := time.Tick(50 * time.Millisecond); ; <-tick {
-		status, err := pb.NewClusterServiceClient(conn).Status(ctx, &pb.StatusRequest{})
-		if err != nil {
-			return fmt.Errorf("wait for %d voters: %w", len(c), err)
-		}
-		voters := 0
-		for _, m := range status.GetMembers() {
-			if m.GetVoter() {
-				voters++
-			}
-		}
-		if voters == len(c) {
-			return nil
-		}
-	}
+	*c, err = bench.StartCluster(ctx, self, n, flags...)
+	return err
 }
 
 // addrs returns the nodes' client addresses in the format of --addr.

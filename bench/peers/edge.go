@@ -1,0 +1,114 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/results"
+	"github.com/pemba-authz/pemba/internal/system/proc"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	edgeName    = "edge"
+	edgeCallers = 64
+)
+
+// measureEdge starts an edge beside a node. It measures the start, the memory, checks on both, and the delay of writes.
+func measureEdge(ctx context.Context, p *publisher, s *results.Section) (err error) {
+	population, err := bench.Plan{Workload: bench.Docs, Tuples: p.setting.peerTuples, Seed: 1}.Population()
+	if err != nil {
+		return err
+	}
+	c := &comparison{options: p.options}
+	defer func() { err = errors.Join(err, c.end(ctx)) }()
+	c.spawned, err = bench.StartNode(ctx, c.spawn)
+	if err != nil {
+		return err
+	}
+	node, err := openPemba(c.spawned.Addr, "", c.connections, fast)
+	if err != nil {
+		return err
+	}
+	c.cleanups = append(c.cleanups, node.close)
+	if _, err := node.install(ctx, population); err != nil {
+		return err
+	}
+
+	// An edge is ready once it has its copy.
+	start := time.Now()
+	process, err := bench.StartNode(ctx, c.spawn, "--follow", c.spawned.Addr, "--tenant", node.tenant)
+	if err != nil {
+		return fmt.Errorf("start the edge: %w", err)
+	}
+	startTime := time.Since(start)
+	c.cleanups = append(c.cleanups, process.Close)
+	pid := process.Process().Pid
+	firstMemory := proc.ResidentMemory(pid)
+	edge, err := openPemba(process.Addr, "", c.connections, fast)
+	if err != nil {
+		return err
+	}
+	c.cleanups = append(c.cleanups, edge.close)
+	edge.tenant = node.tenant
+
+	m := meter{population: population, duration: p.setting.duration, rounds: p.setting.rounds, timeout: rivalTimeout, verify: 100, order: 1}
+	m.systems = []*system{{name: pembaName, backend: node, pids: []int{c.spawned.Process().Pid}}, {name: edgeName, backend: edge, pids: []int{pid}}}
+	checks, err := m.measureAll(ctx, point{Op: bench.Check, Callers: edgeCallers})
+	if err != nil {
+		return err
+	}
+	busyMemory := proc.ResidentMemory(pid)
+	delays, err := measureDelays(ctx, node.clients()[0], edge.clients()[0], population, p.setting.commits)
+	if err != nil {
+		return fmt.Errorf("measure the delay of writes: %w", err)
+	}
+
+	onNode, onEdge := checks.Systems[pembaName], checks.Systems[edgeName]
+	s.Text = fmt.Sprintf("An edge follows one node on the same machine, and copies %s tuples of the workload `docs`. Both answer checks at `any`\n"+
+		"from %d callers, in %d rounds of %s in turns. A cell has checks per second, p99, and the processor time for a check.\n\n"+
+		"| node | edge |\n|---:|---:|\n| %s | %s |\n\n"+
+		"Then the node gets %d writes, one after another. After each, a caller asks the edge until it sees the write. A network adds its own delay.\n",
+		formatThousands(float64(population.Size())), edgeCallers, m.rounds, m.duration, onNode.cell(), onEdge.cell(), len(delays))
+	s.Figures = []results.Figure{
+		{Name: "tuples", Value: formatThousands(float64(population.Size())), Meaning: "the tuples of the copy"},
+		{Name: "rate", Value: roundedCount(onEdge.PerSecond), Meaning: "checks a second on the edge"},
+		{Name: "ratio", Value: formatShare(onEdge.ratio(onNode)), Meaning: "the edge's rate to the node's, as the median of the ratios within a round"},
+		{Name: "p50", Value: roundedTime(delays[len(delays)/2]), Meaning: "the median time from a write's acknowledgment to the edge's first answer with it"},
+		{Name: "p99", Value: roundedTime(delays[len(delays)*99/100]), Meaning: "the p99 of that time"},
+		{Name: "start", Value: roundedTime(float64(startTime.Microseconds())), Meaning: "the time from the start of the process until the edge is ready"},
+		{Name: "memory", Value: roundedMemory(firstMemory), Meaning: "its resident memory at that moment, including the program"},
+		{Name: "busy-memory", Value: roundedMemory(busyMemory), Meaning: "the same after the checks, with their answers in the cache"},
+	}
+	return nil
+}
+
+// measureDelays writes n tuples to node. It returns the sorted times, in microseconds, from the acknowledgment of each
+// write until edge has answered with it.
+func measureDelays(ctx context.Context, node, edge bench.Client, p *bench.Population, n int) ([]float64, error) {
+	ctx, stop := cancelAfter(ctx, time.Minute, timedOut(time.Minute))
+	defer stop()
+	delays := make([]float64, n)
+	for i := range delays {
+		t := p.Scratch("bench-delay-"+strconv.Itoa(i), "bench-delay")
+		check := edge.Check(bench.Question{Object: t.Object, Permission: t.Relation, Subject: t.Subject})
+		err := node.Write([]tuple.Tuple{t}, nil)(ctx)
+		acknowledged := time.Now()
+		for allowed := false; err == nil && !allowed; {
+			allowed, err = check(ctx)
+		}
+		if err != nil {
+			return nil, errors.Join(context.Cause(ctx), err)
+		}
+		delays[i] = float64(time.Since(acknowledged).Microseconds())
+	}
+	slices.Sort(delays)
+	return delays, nil
+}
+
+func roundedMemory(bytes int64) string { return roundedCount(float64(bytes)/(1<<20)) + " MiB" }

@@ -1,0 +1,103 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	etcd "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// etcdServer is the backend for etcd. It stores a tuple as a key without a value, and answers no questions.
+type etcdServer struct {
+	conns []*grpc.ClientConn
+}
+
+// install does nothing, because no write depends on the population.
+func (s *etcdServer) install(context.Context, *bench.Population) (time.Duration, error) {
+	return 0, nil
+}
+
+func (s *etcdServer) remove(context.Context) error { return nil }
+
+func (s *etcdServer) close() { closeAll(s.conns) }
+
+func (s *etcdServer) clients() []bench.Client {
+	var all []bench.Client
+	for _, conn := range s.conns {
+		all = append(all, etcdClient{kv: etcd.NewKVClient(conn)})
+	}
+	return all
+}
+
+// etcdClient implements only the method Write of bench.Client.
+type etcdClient struct {
+	bench.Client
+	kv etcd.KVClient
+}
+
+// Write uses Put or DeleteRange, which are cheaper than a transaction. So it accepts only one tuple.
+func (c etcdClient) Write(touch, remove []tuple.Tuple) func(context.Context) error {
+	if len(touch)+len(remove) != 1 {
+		return func(context.Context) error { return errors.New("a write to etcd must have exactly one tuple") }
+	}
+	if len(touch) == 1 {
+		request := &etcd.PutRequest{Key: []byte(touch[0].String())}
+		return func(ctx context.Context) error {
+			_, err := c.kv.Put(ctx, request)
+			return err
+		}
+	}
+	request := &etcd.DeleteRangeRequest{Key: []byte(remove[0].String())}
+	return func(ctx context.Context) error {
+		_, err := c.kv.DeleteRange(ctx, request)
+		return err
+	}
+}
+
+// startEtcd starts a cluster of n members, and returns a system that calls its leader. comparison.end stops them.
+func (c *comparison) startEtcd(ctx context.Context, n int) (_ *system, version string, err error) {
+	clientAddrs, peerAddrs, members := make([]string, n), make([]string, n), make([]string, n)
+	for i := range n {
+		var clientErr, peerErr error
+		clientAddrs[i], clientErr = bench.FreeAddress()
+		peerAddrs[i], peerErr = bench.FreeAddress()
+		if err := errors.Join(clientErr, peerErr); err != nil {
+			return nil, "", err
+		}
+		members[i] = fmt.Sprintf("n%d=http://%s", i, peerAddrs[i])
+	}
+	s := &system{name: "etcd"}
+	for i := range n {
+		dir, err := c.tempDir()
+		if err != nil {
+			return nil, "", err
+		}
+		clientURL, peerURL := "http://"+clientAddrs[i], "http://"+peerAddrs[i]
+		cmd := exec.Command(c.etcdBinary, "--name", fmt.Sprint("n", i), "--data-dir", dir, "--log-level", "error",
+			"--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
+			"--listen-peer-urls", peerURL, "--initial-advertise-peer-urls", peerURL, "--initial-cluster", strings.Join(members, ","))
+		// The user's settings must not apply.
+		cmd.Env = []string{}
+		cmd.Stderr = os.Stderr
+		if err := c.startProcess(cmd); err != nil {
+			return nil, "", err
+		}
+		s.pids = append(s.pids, cmd.Process.Pid)
+	}
+	conns, err := c.dialLeader(ctx, clientAddrs, func(ctx context.Context, conn *grpc.ClientConn) (bool, error) {
+		status, err := etcd.NewMaintenanceClient(conn).Status(ctx, &etcd.StatusRequest{}, grpc.WaitForReady(true))
+		version = status.GetVersion()
+		return status.GetLeader() == status.GetHeader().GetMemberId(), err
+	})
+	s.backend = &etcdServer{conns: conns}
+	return s, version, err
+}

@@ -1,0 +1,73 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+var (
+	errTimedOut    = errors.New("timed out")
+	errColdCache   = errors.New("the warm-up is incomplete")
+	errWrongAnswer = errors.New("a wrong or incomplete answer")
+)
+
+func timedOut(limit time.Duration) error {
+	return fmt.Errorf("%w: no answer within %s", errTimedOut, limit)
+}
+
+// These are the words that replace the figures of a system.
+const (
+	outcomeTimedOut  = "timed out"
+	outcomeColdCache = "could not fill its cache in time"
+	outcomeFailed    = "failed"
+	// outcomeLeftOut is for other operations of a system whose checks have already failed.
+	outcomeLeftOut = "left out"
+)
+
+// A failure says why a system has no figures.
+type failure struct {
+	Outcome string `json:"outcome"`
+	Reason  string `json:"reason"`
+}
+
+func failureOf(err error) failure {
+	f := failure{Outcome: outcomeFailed, Reason: err.Error()}
+	code := status.Code(err)
+	// OpenFGA has its own status codes.
+	isDeadline := code == codes.DeadlineExceeded || code == codes.Code(fga.InternalErrorCode_deadline_exceeded)
+	switch {
+	case isDeadline || errors.Is(err, errTimedOut):
+		f.Outcome = outcomeTimedOut
+	case errors.Is(err, errColdCache):
+		f.Outcome = outcomeColdCache
+	}
+	return f
+}
+
+// summary returns the beginning of the reason as one line that fits between Markdown's backquotes.
+func (f failure) summary() string {
+	const maxLength = 240
+	text := []rune(strings.Join(strings.Fields(strings.ReplaceAll(f.Reason, "`", "'")), " "))
+	if len(text) > maxLength {
+		return string(text[:maxLength]) + "…"
+	}
+	return string(text)
+}
+
+// cancelAfter returns a context that is cancelled with cause after d. Unlike a deadline, that is not sent with
+// each request, so it costs the servers nothing. The caller must call stop.
+func cancelAfter(ctx context.Context, d time.Duration, cause error) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(d, func() { cancel(cause) })
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
+}

@@ -1,0 +1,75 @@
+package main
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pemba-authz/pemba/bench"
+)
+
+// slowBackend denies every check after a delay. It implements only what a meter needs for checks.
+type slowBackend struct {
+	backend
+	bench.Client
+	delay time.Duration
+}
+
+func (s slowBackend) clients() []bench.Client { return []bench.Client{s} }
+
+func (s slowBackend) Check(bench.Question) func(context.Context) (bool, error) {
+	return func(ctx context.Context) (bool, error) {
+		select {
+		case <-time.After(s.delay):
+			return false, nil
+		case <-ctx.Done():
+			return false, ctx.Err()
+		}
+	}
+}
+
+func TestMeter_BoundsTheTimeOfASlowSystem(t *testing.T) {
+	population, err := bench.Plan{Workload: bench.Docs, Tuples: bench.MinTuples}.Population()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		name    string
+		delay   time.Duration
+		repeat  uint64
+		outcome string
+	}{
+		{"it hangs", time.Hour, 0, outcomeTimedOut},
+		{"it answers just after the timeout", 15500 * time.Millisecond, 0, outcomeTimedOut},
+		{"it answers just before the timeout", 14 * time.Second, 0, ""},
+		{"it cannot fill its cache", time.Second, 200, outcomeColdCache},
+		{"it can fill its cache", 100 * time.Millisecond, 200, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			restarts := 0
+			slow := &system{name: "slow", backend: slowBackend{delay: c.delay}, isOptional: true}
+			slow.restart = func(context.Context) error {
+				restarts++
+				return nil
+			}
+			fast := &system{name: "fast", backend: slowBackend{delay: 10 * time.Millisecond}}
+			m := meter{population: population, systems: []*system{slow, fast}, duration: 2 * time.Second, rounds: 3, timeout: 15 * time.Second, repeat: c.repeat}
+			start := time.Now()
+			r, err := m.measure(t.Context(), point{Op: bench.Check, Callers: 2})
+			if err != nil {
+				t.Fatalf("%s: %v", c.name, err)
+			}
+			fails := c.outcome != ""
+			if r.Failed["slow"].Outcome != c.outcome || (r.Systems["slow"] == nil) != fails || (restarts == 1) != fails {
+				t.Errorf("%s: got the failures %v and %d restarts, want %q and a restart after a failure", c.name, r.Failed, restarts, c.outcome)
+			}
+			if f := r.Systems["fast"]; f == nil || len(f.Rounds) != m.rounds {
+				t.Errorf("%s: got %+v for the other system, want %d rounds", c.name, f, m.rounds)
+			}
+			if took := time.Since(start); took > 40*time.Second {
+				t.Errorf("%s: took %s, want at most 40s", c.name, took)
+			}
+		})
+	}
+}

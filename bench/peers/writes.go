@@ -1,0 +1,132 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/results"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// etcdCallers lists the numbers of callers with which writes are compared.
+var etcdCallers = []int{1, 16, 256}
+
+// measureEtcd compares the durable writes of pemba with those of etcd, on one node and on three.
+func measureEtcd(ctx context.Context, p *publisher, s *results.Section) error {
+	population, err := bench.Plan{Workload: bench.Docs, Tuples: bench.MinTuples, Seed: 1}.Population()
+	if err != nil {
+		return err
+	}
+	// The speed of a disk drifts quickly, so the turns are short and many.
+	m := meter{population: population, duration: p.setting.duration / 2, rounds: 2*p.setting.rounds + 1, timeout: rivalTimeout}
+	table := "| nodes | callers | pemba | etcd | pemba's rate to etcd's |\n|---:|---:|---:|---:|---:|\n"
+	var version string
+	for _, size := range []struct {
+		nodes          int
+		prefix, phrase string
+	}{{1, "", "one node"}, {3, "cluster-", "three nodes"}} {
+		var rows []row
+		rows, version, err = compareWrites(ctx, p.options, m, size.nodes)
+		if err != nil {
+			return fmt.Errorf("%s: %w", size.phrase, err)
+		}
+		for _, r := range rows {
+			ours, theirs := r.Systems[pembaName], r.Systems["etcd"]
+			ratio := formatShare(ours.ratio(theirs))
+			table += fmt.Sprintf("| %d | %d | %s | %s | %s |\n", size.nodes, r.Callers, ours.cell(), theirs.cell(), ratio)
+			s.Figures = append(s.Figures, results.Figure{
+				Name: fmt.Sprint(size.prefix, "ratio-", r.Callers), Value: ratio, Meaning: fmt.Sprintf("pemba's rate to etcd's (%s, %s)", r.point, size.phrase),
+			})
+		}
+	}
+	s.Text = fmt.Sprintf("etcd %s also replicates with Raft, and syncs each write before it answers. Both run with their defaults on the same disk,\n"+
+		"and are nearly empty. Each caller adds or deletes one tuple at a time, through the leader's own gRPC API. In etcd, a tuple is a key. pemba also\n"+
+		"validates it against the schema, and keeps an audit trail. Neither gets a request ID. There are %d rounds of %s in turns, and the ratio is the median\n"+
+		"of the ratios within a round. A cell has writes per second, p99, and the processor time of all nodes for a write.\n\n%s",
+		version, m.rounds, m.duration, table)
+	return nil
+}
+
+// compareWrites starts both systems with the given number of nodes. It returns a row for each of etcdCallers, in
+// which neither has failed, and the version of etcd.
+func compareWrites(ctx context.Context, o *options, m meter, nodes int) (rows []row, version string, err error) {
+	c := &comparison{options: o}
+	defer func() { err = errors.Join(err, c.end(ctx)) }()
+	ours, err := c.startCluster(ctx, nodes)
+	if err != nil {
+		return nil, "", err
+	}
+	if _, err := ours.backend.install(ctx, m.population); err != nil {
+		return nil, "", err
+	}
+	theirs, version, err := c.startEtcd(ctx, nodes)
+	if err != nil {
+		return nil, "", fmt.Errorf("start etcd: %w", err)
+	}
+	m.systems = []*system{ours, theirs}
+	for _, callers := range etcdCallers {
+		r, err := m.measureAll(ctx, point{Op: bench.Write, Callers: callers})
+		if err != nil {
+			return nil, "", err
+		}
+		rows = append(rows, r)
+	}
+	return rows, version, nil
+}
+
+// startCluster starts n nodes of pemba, and returns a system that calls their leader. comparison.end stops them.
+func (c *comparison) startCluster(ctx context.Context, n int) (*system, error) {
+	nodes, err := bench.StartCluster(ctx, c.spawn, n)
+	if err != nil {
+		return nil, err
+	}
+	s := &system{name: pembaName}
+	var addrs []string
+	for _, node := range nodes {
+		c.cleanups = append(c.cleanups, node.Close)
+		s.pids = append(s.pids, node.Process().Pid)
+		addrs = append(addrs, node.Addr)
+	}
+	conns, err := c.dialLeader(ctx, addrs, func(ctx context.Context, conn *grpc.ClientConn) (bool, error) {
+		status, err := pb.NewClusterServiceClient(conn).Status(ctx, &pb.StatusRequest{})
+		return status.GetState() == pb.NodeState_NODE_STATE_LEADER, err
+	})
+	s.backend = newPemba(conns, fast)
+	return s, err
+}
+
+// A leaderTest reports whether the server at the other end of a connection is the leader of its cluster.
+type leaderTest func(context.Context, *grpc.ClientConn) (bool, error)
+
+// dialLeader asks the servers at addrs in turn until one is the leader, and returns connections to it.
+// comparison.end closes them.
+func (c *comparison) dialLeader(ctx context.Context, addrs []string, isLeader leaderTest) ([]*grpc.ClientConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for i, tick := 0, time.Tick(50*time.Millisecond); ; i++ {
+		conns, err := dial(addrs[i%len(addrs)], "", c.connections)
+		if err != nil {
+			return nil, err
+		}
+		found, err := isLeader(ctx, conns[0])
+		if found && err == nil {
+			c.cleanups = append(c.cleanups, func() { closeAll(conns) })
+			return conns, nil
+		}
+		closeAll(conns)
+		select {
+		case <-ctx.Done():
+			return nil, fmt.Errorf("find the leader: %w", cmp.Or(err, ctx.Err()))
+		case <-tick:
+		}
+	}
+}
+
+// formatShare formats a ratio as a percentage with two significant digits.
+func formatShare(ratio float64) string { return roundedCount(100*ratio) + " %" }
