@@ -24,7 +24,7 @@ linters:
       # Code that writes a file checks the error of Close. Elsewhere, neither this error nor a
       # failure to print leaves anything to do.
       - linters: [errcheck]
-        text: 'Error return value of `(.*\.Close|fmt\.Fprint(f|ln)?|(cli\.)?Print(ln)?)` is not checked'
+        text: 'Error return value of `(.*\.Close|fmt\.Fprint(f|ln)?|cli\.Print(ln)?)` is not checked'
 
 issues:
   max-issues-per-linter: 0

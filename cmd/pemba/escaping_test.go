@@ -49,6 +49,9 @@ func TestCommands_UseOnlyTheStreamsThatTheyAreGiven(t *testing.T) {
 				t.Errorf("%s uses %s; print to IO.Out, IO.Err or IO.Data", name, found)
 			}
 		}
+		if strings.Contains(string(source), `"text/tabwriter"`) {
+			t.Errorf("%s uses tabwriter; use cli.Table, which fits the terminal", name)
+		}
 		return err
 	})
 	if err != nil {

@@ -27,7 +27,10 @@ other commands are clients.
 The description of a flag names its environment variable. A flag overrides its variable.
 An argument, flag or variable that is given but empty is an error.
 The exit status is 0 for success or "allowed", 1 for a negative result (denied,
-conditional, or a failed validation), and 2 or more for an error or an inconclusive result.`
+conditional, or a failed validation), and 2 or more for an error or an inconclusive result.
+
+On a terminal, decisions, failures, differences and problems have colour, and tables fit the
+width. NO_COLOR=1 turns colour off. Pipes, files and --json never get any.`
 	root.SilenceErrors = true
 	root.SilenceUsage = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return cli.UsageError(cmd, cli.FlagErrorText(err)) })
@@ -36,7 +39,7 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 			env.Out = env.Data()
 		}
 	}
-	root.SetUsageFunc(cli.PrintUsage)
+	root.SetUsageFunc(env.PrintUsage)
 	root.Version = cli.VersionText()
 	root.SetVersionTemplate("pemba {{.Version}}\n")
 	cli.AddGroup(root, "Ask:",

@@ -140,7 +140,7 @@ func (b *benchRun) dial() error {
 	return nil
 }
 
-func (b *benchRun) warn(text string) { fmt.Fprintln(b.env.Err, "warning:", text) }
+func (b *benchRun) warn(text string) { cli.Warnf(b.env.Err, "%s", text) }
 
 func (b *benchRun) close() {
 	for _, conn := range b.conns {

@@ -189,11 +189,7 @@ func stepTable(c *bench.Capacity) table {
 	for _, s := range c.Steps {
 		t.add(count(s.Offered), count(s.PerSecond), count(s.Callers),
 			timeText(s.P50), timeText(s.P99), timeText(s.Max), count(s.Refused+s.Failed), outcomes[s.Exceeded])
-		if s.Exceeded == "" {
-			t.paint("outcome", cli.Good)
-		} else {
-			t.paint("outcome", cli.Bad)
-		}
+		t.paint("outcome", cli.Verdict(s.Exceeded == ""))
 		if s.Stall != nil {
 			t.note("A run at %s/s got %s.", count(s.Offered), stallText(s.Stall))
 		}

@@ -14,7 +14,7 @@ import (
 // WarnOfHazards warns that there is no safe order for the writes that follow.
 func WarnOfHazards(stdio *IO, hazards ...bulk.Hazard) {
 	for _, h := range hazards {
-		fmt.Fprintf(stdio.Err, "warning: no order of the writes is safe, because %v\n", h)
+		Warnf(stdio.Err, "no order of the writes is safe, because %v", h)
 		fmt.Fprintln(stdio.Err, "until all writes are complete, subjects may have access that they have neither before nor after")
 	}
 }

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"errors"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -79,6 +78,6 @@ func Exactly(token string) *pb.Consistency {
 // NoteLimit says on standard error if --limit has ended a list before its last result.
 func NoteLimit(stdio *IO, page client.Page) {
 	if page.Cursor != "" {
-		fmt.Fprintln(stdio.Err, "reached --limit; there may be more")
+		_ = Println(stdio.Err, Caution.Text("reached --limit; there may be more"))
 	}
 }

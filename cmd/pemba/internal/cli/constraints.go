@@ -1,9 +1,6 @@
 package cli
 
 import (
-	"fmt"
-	"strings"
-
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/graph/constraint"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -35,20 +32,19 @@ func isWritten(file *validationfile.File, live client.Schema) bool {
 }
 
 // constraintsText describes the constraints that are new or removed, or that fail.
-func constraintsText(results []*pb.ConstraintResult) string {
-	var text strings.Builder
+func constraintsText(results []*pb.ConstraintResult) (text Text) {
 	for _, c := range results {
 		switch {
 		case c.GetFails():
-			fmt.Fprintf(&text, "constraint fails: %s: %s\n", c.GetConstraint(), c.GetVerdict())
+			text = Join(text, Bad.Textf("constraint fails: %s: %s", c.GetConstraint(), c.GetVerdict()), "\n")
 			for _, line := range c.GetCounterexample() {
-				fmt.Fprintf(&text, "  %s\n", line)
+				text = Join(text, "  ", line, "\n")
 			}
 		case c.GetChange() == pb.SchemaChange_KIND_ADDED:
-			fmt.Fprintf(&text, "new constraint: %s\n", c.GetConstraint())
+			text = Join(text, Good.Text("new constraint"), ": ", c.GetConstraint(), "\n")
 		case c.GetChange() == pb.SchemaChange_KIND_REMOVED:
-			fmt.Fprintf(&text, "removed constraint: %s\n", c.GetConstraint())
+			text = Join(text, Bad.Text("removed constraint"), ": ", c.GetConstraint(), "\n")
 		}
 	}
-	return text.String()
+	return text
 }

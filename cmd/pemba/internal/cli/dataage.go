@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"strconv"
 	"sync/atomic"
@@ -37,6 +36,7 @@ func (d *dataAge) HandleConn(context.Context, stats.ConnStats) {}
 // note prints a warning if an answer came from stale data.
 func (d *dataAge) note(w io.Writer) {
 	if age := time.Duration(d.seconds.Load()) * time.Second; age > 0 {
-		fmt.Fprintf(w, "note: the answer is from data that is %v old, because the node has no leader or no database; it can miss later changes\n", age)
+		_ = Println(w, Caution.Text("note:"), " the answer is from data that is ", age,
+			" old, because the node has no leader or no database; it can miss later changes")
 	}
 }

@@ -45,9 +45,10 @@ func (stdio *IO) EscapeStreams() {
 
 func (e *Escaper) showsColor() bool { return e.terminal != nil && e.wantsColor() }
 
-// width returns the number of columns of the terminal, or 0 if there is none or its size is unknown.
-func (e *Escaper) width() int {
-	if e.terminal == nil {
+// terminalWidth returns the number of columns of the terminal that w writes to, or 0 if there is none or its size is unknown.
+func terminalWidth(w io.Writer) int {
+	e := escaperOf(w)
+	if e == nil || e.terminal == nil {
 		return 0
 	}
 	columns, _, err := term.GetSize(int(e.terminal.Fd()))
@@ -145,7 +146,3 @@ func Escape(text, keep string) string {
 	}
 	return b.String()
 }
-
-// Cell prepares text for a cell of a table, or for a part of a line. It also escapes newlines and tabs, so
-// that the text cannot fake another row or column.
-func (*IO) Cell(text string) string { return Escape(text, "") }

@@ -50,8 +50,10 @@ func groupOf(f *pflag.Flag) (title string, position int) {
 }
 
 // PrintUsage prints the part of a command's help that follows its description: usage, examples,
-// subcommands and flags.
-func PrintUsage(cmd *cobra.Command) error {
+// subcommands and flags. It wraps the descriptions of flags to the terminal.
+func (stdio *IO) PrintUsage(cmd *cobra.Command) error {
+	// Cobra collects the help in a buffer, so the stream of cmd does not lead to the terminal.
+	columns := terminalWidth(stdio.Out)
 	var b strings.Builder
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(&b, "Usage:\n  %s\n  %s [command]\n", cmd.UseLine(), cmd.CommandPath())
@@ -62,11 +64,11 @@ func PrintUsage(cmd *cobra.Command) error {
 		fmt.Fprintf(&b, "\nExamples:\n%s\n", cmd.Example)
 	}
 	writeCommands(&b, cmd)
-	writeFlags(&b, cmd)
+	writeFlags(&b, cmd, columns)
 	if !cmd.HasParent() {
 		flags := &pflag.FlagSet{SortFlags: true}
 		collectConnectionFlags(cmd, flags)
-		fmt.Fprintf(&b, "\n%s, for commands that connect to servers:\n%s", connectionGroup, flags.FlagUsages())
+		fmt.Fprintf(&b, "\n%s, for commands that connect to servers:\n%s", connectionGroup, flags.FlagUsagesWrapped(columns))
 	}
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(&b, "\nUse \"%s [command] --help\" for more information about a command.\n", cmd.CommandPath())
@@ -92,7 +94,7 @@ func writeCommands(b *strings.Builder, cmd *cobra.Command) {
 }
 
 // writeFlags describes the flags of cmd by group. Of the connection flags, it lists only the names.
-func writeFlags(b *strings.Builder, cmd *cobra.Command) {
+func writeFlags(b *strings.Builder, cmd *cobra.Command, columns int) {
 	var titles, connection []string
 	groups := map[string]*pflag.FlagSet{}
 	positions := map[string]int{}
@@ -111,7 +113,7 @@ func writeFlags(b *strings.Builder, cmd *cobra.Command) {
 	})
 	slices.SortFunc(titles, func(a, b string) int { return positions[a] - positions[b] })
 	for _, title := range titles {
-		fmt.Fprintf(b, "\n%s:\n%s", title, groups[title].FlagUsages())
+		fmt.Fprintf(b, "\n%s:\n%s", title, groups[title].FlagUsagesWrapped(columns))
 	}
 	if len(connection) > 0 {
 		fmt.Fprintf(b, "\n%s (see %s --help):\n  %s\n", connectionGroup, cmd.Root().Name(), strings.Join(connection, " "))

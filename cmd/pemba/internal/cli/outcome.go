@@ -6,14 +6,17 @@ import pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 const OutcomeFailed = "error"
 
 // OutcomeStyle returns the style of a decision. Whatever is neither allowed nor conditional looks like a denial.
-func OutcomeStyle(d pb.Decision) Style {
-	switch d {
-	case pb.Decision_DECISION_ALLOWED:
-		return Good
-	case pb.Decision_DECISION_CONDITIONAL:
-		return Caution
+func OutcomeStyle(d pb.Decision) Style { return OutcomeText(OutcomeName(d))[0].style }
+
+// OutcomeText returns the name of an outcome in its style.
+func OutcomeText(name string) Text {
+	switch name {
+	case DecisionName(pb.Decision_DECISION_ALLOWED):
+		return Good.Text(name)
+	case DecisionName(pb.Decision_DECISION_CONDITIONAL):
+		return Caution.Text(name)
 	}
-	return Bad
+	return Bad.Text(name)
 }
 
 // OutcomeName returns the name of a decision, or OutcomeFailed if there is no decision.

@@ -55,6 +55,6 @@ func (stdio *IO) Questions(ctx context.Context, name string) iter.Seq2[decisionl
 			return
 		}
 		defer in.Close()
-		decisionlog.Read(in, InputName(name), func(text string) { fmt.Fprintln(stdio.Err, "warning:", text) })(yield)
+		decisionlog.Read(in, InputName(name), func(text string) { Warnf(stdio.Err, "%s", text) })(yield)
 	}
 }

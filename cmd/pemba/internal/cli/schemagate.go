@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,7 +84,7 @@ func (g *SchemaGate) Review(ctx context.Context, env *Env, s *Servers, w SchemaW
 		return "", err
 	}
 	if !passes {
-		fmt.Fprintf(env.Err, "nothing was written, because the tests of %s fail\n", InputName(w.File.Name))
+		_ = Println(env.Err, Bad.Text("nothing was written"), ", because the tests of ", InputName(w.File.Name), " fail")
 		return "", ExitStatus(ExitNo)
 	}
 	request := DiffRequest(env.Tenant, w.File, Latest())
@@ -138,12 +137,17 @@ func CheckSchemaFile(ctx context.Context, stdio *IO, file *validationfile.File, 
 		return false, fmt.Errorf("run the tests of %s: %w", InputName(file.Name), err)
 	}
 	for _, failure := range result.Errors {
-		fmt.Fprintln(stdio.Err, OneLine(failure.Error()))
-		for line := range strings.Lines(strings.TrimSpace(failure.Reason)) {
-			fmt.Fprint(stdio.Err, "  "+WithFinalNewline(line))
-		}
+		PrintMistake(stdio.Err, OneLine(failure.Error()), failure.Reason)
 	}
 	return len(result.Errors) == 0, nil
+}
+
+// PrintMistake prints what is wrong in a file, and below that the reason or the counterexample, if there is one.
+func PrintMistake(w io.Writer, mistake, reason string) {
+	_ = Println(w, Bad.Text(mistake))
+	for line := range strings.Lines(strings.TrimSpace(reason)) {
+		fmt.Fprint(w, "  "+WithFinalNewline(line))
+	}
 }
 
 // passWithoutComparison handles the error of the comparison. If the caller may not read the schema, or the
@@ -164,7 +168,7 @@ func (g *SchemaGate) passWithoutComparison(stdio *IO, w SchemaWrite, err error) 
 	}
 	switch {
 	case len(g.Allow.Uncovered(all)) == 0:
-		fmt.Fprintln(stdio.Err, "warning: the schemas were not compared: "+FormatError(err))
+		Warnf(stdio.Err, "the schemas were not compared: %s", FormatError(err))
 		return nil
 	case lacksScope:
 		return &HintError{Err: err, Hint: "to write the schema without comparing it, add: --allow " + JoinRisks(all)}
@@ -178,7 +182,7 @@ func impactOf(ctx context.Context, stdio *IO, s *Servers, request *pb.DiffSchema
 	request.Impact = true
 	reply, err := pb.NewSchemaServiceClient(s).DiffSchema(ctx, request)
 	if err != nil {
-		fmt.Fprintln(stdio.Err, "note: it is unknown who gains or loses access: "+FormatError(err))
+		_ = Println(stdio.Err, Caution.Text("note:"), " it is unknown who gains or loses access: ", FormatError(err))
 		return nil
 	}
 	return reply.GetImpact()
@@ -192,29 +196,11 @@ func (g *SchemaGate) printDiff(stdio *IO, diff *pb.DiffSchemaResponse) error {
 		return PrintSparseMessage(stdio.Out, diff)
 	case g.DryRun:
 		PrintSchemaWarnings(stdio, diff.GetWarnings())
-		return PrintText(stdio.Out, DiffText(diff))
-	case diff.GetHasSchema() && (len(diff.GetChanges()) > 0 || constraintsText(diff.GetConstraints()) != ""):
-		return PrintText(stdio.Err, DiffText(diff))
+		return Print(stdio.Out, DiffText(diff))
+	case diff.GetHasSchema() && (len(diff.GetChanges()) > 0 || len(constraintsText(diff.GetConstraints())) > 0):
+		return Print(stdio.Err, DiffText(diff))
 	}
 	return nil
-}
-
-// DiffText describes the changes of a schema and, if diff has it, their impact on access.
-func DiffText(diff *pb.DiffSchemaResponse) string {
-	text := constraintsText(diff.GetConstraints())
-	if len(diff.GetChanges()) > 0 {
-		text = diff.GetText() + text
-	}
-	text = cmp.Or(text, "no changes\n")
-	switch impact := diff.GetImpact(); {
-	case impact == nil:
-		return text
-	case impact.GetComplete():
-		return text + "\n" + cmp.Or(impact.GetText(), "nobody gains or loses access\n")
-	default:
-		// An inconclusive comparison goes first, so that the reader does not miss it.
-		return impact.GetText() + "\n" + text
-	}
 }
 
 // requireConsent returns nil if there are no risks, or if the user accepts them on a terminal.
@@ -231,7 +217,7 @@ func (g *SchemaGate) requireConsent(ctx context.Context, stdio *IO, w SchemaWrit
 		defer terminal.Close()
 	}
 	if g.DryRun || !isInteractive {
-		fmt.Fprintln(stdio.Err, "nothing was written; to accept these changes, add: --allow "+ShellWord(JoinRisks(risks)))
+		_ = Println(stdio.Err, Bad.Text("nothing was written"), "; to accept these changes, add: --allow ", ShellWord(JoinRisks(risks)))
 		return ExitStatus(ExitNo)
 	}
 	question := fmt.Sprintf("Accept %s? [y/N] ", strings.Join(riskTexts(risks), ", "))

@@ -53,13 +53,30 @@ func (s Style) Text(text string) Text { return Text{{s, text}} }
 // Textf formats a text in this style.
 func (s Style) Textf(format string, args ...any) Text { return s.Text(fmt.Sprintf(format, args...)) }
 
+// Lead returns text with this style up to the first separator, as in "yes" of "yes: user:ann can view doc:a".
+func (s Style) Lead(text, separator string) Text {
+	lead, _, _ := strings.Cut(text, separator)
+	return Join(s.Text(lead), text[len(lead):])
+}
+
+// Verdict returns Good if isGood is set, and otherwise Bad.
+func Verdict(isGood bool) Style {
+	if isGood {
+		return Good
+	}
+	return Bad
+}
+
 // Join concatenates parts without spaces. A Text keeps its styles, and any other value is formatted as by %v.
 func Join(parts ...any) Text {
 	var joined Text
 	for _, part := range parts {
-		if text, isText := part.(Text); isText {
-			joined = append(joined, text...)
-		} else {
+		switch part := part.(type) {
+		case Text:
+			joined = append(joined, part...)
+		case string:
+			joined = append(joined, span{Plain, part})
+		default:
 			joined = append(joined, span{Plain, fmt.Sprint(part)})
 		}
 	}
@@ -68,6 +85,9 @@ func Join(parts ...any) Text {
 
 // String returns t without its styles.
 func (t Text) String() string {
+	if len(t) == 1 {
+		return t[0].text
+	}
 	var b strings.Builder
 	for _, s := range t {
 		b.WriteString(s.text)
@@ -115,6 +135,11 @@ func Warnf(w io.Writer, format string, args ...any) {
 // PrintFailure prints the line with which a command reports an error.
 func PrintFailure(w io.Writer, message string) {
 	_ = Println(w, Bad.Text("pemba:"), " ", message)
+}
+
+// PrintProblem prints a line about a problem in spite of which the command continues.
+func PrintProblem(w io.Writer, message string) {
+	_ = Println(w, Caution.Text("pemba:"), " ", message)
 }
 
 // A Buffer is a bufio.Writer through which Print and Table can still see the terminal.

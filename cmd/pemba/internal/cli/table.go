@@ -66,18 +66,18 @@ func (t *Table) Print(w io.Writer) error {
 		limit: cmp.Or(t.PipeWidth, math.MaxInt), measure: utf8.RuneCountInString,
 	}
 	escape := strings.NewReplacer("\n", `\u000a`, "\t", `\u0009`).Replace
-	terminalWidth := 0
-	if escaper := escaperOf(w); escaper != nil {
+	if escaperOf(w) != nil {
 		// Escapes take room, so they must be in the cells before those are measured.
 		escape = func(text string) string { return Escape(text, "") }
-		terminalWidth = escaper.width()
 	}
 	g.rows = t.cells(escape)
-	if terminalWidth > 0 {
-		g.limit, g.measure = terminalWidth, displayWidth
+	columns := terminalWidth(w)
+	isTerminal := columns > 0
+	if isTerminal {
+		g.limit, g.measure = columns, displayWidth
 	}
 	parts := g.divide(t.Keys)
-	if terminalWidth > 0 && slices.ContainsFunc(parts, grid.needsRecords) {
+	if isTerminal && slices.ContainsFunc(parts, grid.needsRecords) {
 		parts = g.records()
 	}
 	for i, part := range parts {
@@ -87,12 +87,12 @@ func (t *Table) Print(w io.Writer) error {
 			}
 		}
 		widths := part.widths()
-		if terminalWidth > 0 {
+		if isTerminal {
 			widths = part.narrowedWidths()
 		}
 		for _, row := range part.rows {
 			lines := []Text{part.line(row, widths)}
-			if terminalWidth > 0 {
+			if isTerminal {
 				lines = part.fit(row, widths)
 			}
 			for _, line := range lines {

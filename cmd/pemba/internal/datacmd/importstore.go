@@ -31,9 +31,9 @@ func importStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.C
 	}
 	if len(tested.Errors) > 0 {
 		for _, failure := range tested.Errors {
-			fmt.Fprintln(env.Err, cli.OneLine(failure.Error()))
+			cli.PrintMistake(env.Err, cli.OneLine(failure.Error()), "")
 		}
-		fmt.Fprintln(env.Err, "nothing was written, because the file has failures")
+		cli.Println(env.Err, cli.Bad.Text("nothing was written"), ", because the file has failures")
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	if o.gate.DryRun {

@@ -34,10 +34,10 @@ func (p *movePrinter) Comparing() {
 }
 
 func (p *movePrinter) Retrying(err error) {
-	fmt.Fprintf(p.stdio.Err, "warning: %s; trying again\n", cli.FormatError(p.servers.WrapError(err)))
+	cli.Warnf(p.stdio.Err, "%s; trying again", cli.FormatError(p.servers.WrapError(err)))
 }
 
-func (p *movePrinter) Warning(text string) { fmt.Fprintln(p.stdio.Err, "warning: "+text) }
+func (p *movePrinter) Warning(text string) { cli.Warnf(p.stdio.Err, "%s", text) }
 
 func (p *movePrinter) Unsafe(hazards []bulk.Hazard) { cli.WarnOfHazards(p.stdio, hazards...) }
 
@@ -86,13 +86,13 @@ func (p *movePrinter) printResult(r migrate.Result) (err error) {
 			"tenant": r.Tenant, "tuples": r.Tuples, "changes": r.Changes, "differences": r.Differences, "token": r.Token,
 		})
 	case r.Differences == 0:
-		fmt.Fprintf(stdio.Err, "tenant %s equals the source: %s\n", r.Tenant, cli.TuplesText(r.Tuples))
+		cli.Println(stdio.Err, cli.Good.Textf("tenant %s equals the source", r.Tenant), ": ", cli.TuplesText(r.Tuples))
 		err = cli.PrintToken(stdio, r.Token)
 	}
 	if err != nil || r.Differences == 0 {
 		return err
 	}
-	fmt.Fprintf(stdio.Err, "tenant %s differs from the source; differences: %d\n", r.Tenant, r.Differences)
+	cli.Println(stdio.Err, cli.Bad.Textf("tenant %s differs from the source; differences: %d", r.Tenant, r.Differences))
 	for _, example := range r.Examples {
 		fmt.Fprintln(stdio.Err, "  "+cli.OneLine(example))
 	}
@@ -102,7 +102,7 @@ func (p *movePrinter) printResult(r migrate.Result) (err error) {
 
 // printStoreError prints the error of one store among several, with its hint.
 func (p *movePrinter) printStoreError(id string, err error) {
-	fmt.Fprintf(p.stdio.Err, "store %s: %s\n", id, cli.FormatError(err))
+	cli.Println(p.stdio.Err, cli.Bad.Textf("store %s:", id), " ", cli.FormatError(err))
 	var hint *cli.HintError
 	if errors.As(err, &hint) {
 		fmt.Fprintln(p.stdio.Err, hint.Hint)

@@ -1,7 +1,6 @@
 package datacmd
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"io"
@@ -68,7 +67,7 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 		return err
 	}
 	if unknown := preview.GetRemaining().GetUnknown(); unknown != "" {
-		fmt.Fprintf(o.env.Err, "warning: %s; unless it has been offboarded before, check the ID and the tenant\n", unknown)
+		cli.Warnf(o.env.Err, "%s; unless it has been offboarded before, check the ID and the tenant", unknown)
 	}
 	if o.dryRun || len(preview.GetDeleted()) == 0 {
 		return o.finish(preview, "to delete")
@@ -99,7 +98,7 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 
 // finish prints an offboarding to standard output. It returns the exit status as an error if access may remain.
 func (o *offboarding) finish(result *pb.Offboarding, deletedHeading string) error {
-	out := bufio.NewWriter(o.env.Out)
+	out := cli.NewBuffer(o.env.Out)
 	if o.env.JSON {
 		if err := cli.PrintMessage(out, result); err != nil {
 			return err
@@ -118,8 +117,11 @@ func (o *offboarding) finish(result *pb.Offboarding, deletedHeading string) erro
 
 // printOffboarding prints an offboarding, with at most limit lines for each list. The caller must check w for errors.
 func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, limit int) {
-	printList := func(heading string, n int, line func(i int) string) {
-		fmt.Fprintf(w, "%s: %d\n", heading, n)
+	printList := func(style cli.Style, heading string, n int, line func(i int) string) {
+		if n == 0 {
+			style = cli.Plain
+		}
+		cli.Println(w, style.Textf("%s: %d", heading, n))
 		for i := range min(n, limit) {
 			fmt.Fprintln(w, "  "+line(i))
 		}
@@ -127,16 +129,16 @@ func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, lim
 			fmt.Fprintf(w, "  ... and %d more, which --dry-run prints\n", n-limit)
 		}
 	}
-	printList("tuples "+deletedHeading, len(o.GetDeleted()), func(i int) string { return tuplepb.From(o.GetDeleted()[i]).String() })
-	printList("tuples kept", len(o.GetKept()), func(i int) string {
+	printList(cli.Heading, "tuples "+deletedHeading, len(o.GetDeleted()), func(i int) string { return tuplepb.From(o.GetDeleted()[i]).String() })
+	printList(cli.Heading, "tuples kept", len(o.GetKept()), func(i int) string {
 		return tuplepb.From(o.GetKept()[i].GetTuple()).String() + ": " + o.GetKept()[i].GetWhy()
 	})
 	heading := "permissions that lose their last holder"
 	if o.GetMoreOrphans() {
-		fmt.Fprintf(w, "warning: the search for %s was cut short\n", heading)
+		cli.Warnf(w, "the search for %s was cut short", heading)
 		heading += ", at least"
 	}
-	printList(heading, len(o.GetOrphans()), func(i int) string {
+	printList(cli.Caution, heading, len(o.GetOrphans()), func(i int) string {
 		orphan := o.GetOrphans()[i]
 		line := permissionText(orphan.GetPermission(), orphan.GetObject(), orphan.GetOnlySubtracted())
 		if orphan.GetHasAccess() {
@@ -147,10 +149,10 @@ func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, lim
 	remaining := o.GetRemaining()
 	heading = "access that remains"
 	if remaining.GetIncomplete() != "" {
-		fmt.Fprintf(w, "warning: the list of remaining access is incomplete: %s\n", remaining.GetIncomplete())
+		cli.Warnf(w, "the list of remaining access is incomplete: %s", remaining.GetIncomplete())
 		heading += ", at least"
 	}
-	printList(heading, len(remaining.GetRows()), func(i int) string {
+	printList(cli.Bad, heading, len(remaining.GetRows()), func(i int) string {
 		row := remaining.GetRows()[i]
 		var ways []string
 		for _, p := range row.GetPaths() {

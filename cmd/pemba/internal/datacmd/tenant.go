@@ -1,6 +1,7 @@
 package datacmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -55,19 +56,20 @@ func newTenantListCommand(env *cli.Env) *cobra.Command {
 	return env.ClusterCommand(&cobra.Command{
 		Use:   "list",
 		Short: "List the tenants, one per line",
-		Long: `List the tenants, one per line. Each name is followed by a tab and the memory that the tenant
-holds, as "pemba tenant limit" counts it. An OpenFGA store has its name in a third column.`,
+		Long: `List the tenants, one per line. In a pipe, each name is followed by a tab and the memory that the
+tenant holds, as "pemba tenant limit" counts it. An OpenFGA store has its name in a third column.`,
 		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		var table cli.Table
 		for t, err := range s.ListTenants(ctx) {
 			if err != nil {
-				return s.WrapError(err)
+				return cmp.Or(table.Print(env.Out), s.WrapError(err))
 			}
-			if err := printTenant(env.IO, t); err != nil {
+			if err := printTenant(env.IO, &table, t); err != nil {
 				return err
 			}
 		}
-		return nil
+		return table.Print(env.Out)
 	})
 }
 
@@ -79,14 +81,17 @@ type tenantJSON struct {
 	StoreName   string `json:"store_name,omitempty"`
 }
 
-func printTenant(stdio *cli.IO, t client.Tenant) (err error) {
+// printTenant prints a tenant. On a terminal, it adds the tenant to table instead.
+func printTenant(stdio *cli.IO, table *cli.Table, t client.Tenant) (err error) {
 	switch {
 	case t.IsRestoring:
 		fmt.Fprintf(stdio.Err, "note: tenant %s is being restored; if that was interrupted, repeat it or delete the tenant\n", t.Name)
 	case stdio.JSON:
 		err = cli.PrintJSON(stdio.Out, tenantJSON{t.Name, t.Incarnation, t.Size, t.StoreName})
+	case cli.IsTerminal(stdio.Out):
+		table.Add(t.Name, cli.BytesText(t.Size), t.StoreName)
 	case t.StoreName != "":
-		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\t%s\n", t.Name, cli.BytesText(t.Size), stdio.Cell(t.StoreName))
+		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\t%s\n", t.Name, cli.BytesText(t.Size), cli.Escape(t.StoreName, ""))
 	default:
 		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\n", t.Name, cli.BytesText(t.Size))
 	}

@@ -1,7 +1,6 @@
 package datacmd
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 
@@ -68,7 +67,7 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 	if err != nil {
 		return s.WrapError(err)
 	}
-	out := bufio.NewWriter(d.env.Data())
+	out := cli.NewBuffer(d.env.Data())
 	for _, difference := range differences {
 		if err := d.print(out, difference); err != nil {
 			return err
@@ -78,16 +77,16 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 }
 
 // print prints a difference. With --only, it prints just its tuple, if it is of that kind.
-func (d *tenantDiff) print(out *bufio.Writer, difference migrate.Difference) error {
-	kind, shown := changedTuple, difference.Old
+func (d *tenantDiff) print(out *cli.Buffer, difference migrate.Difference) error {
+	kind, style, shown := changedTuple, cli.Caution, difference.Old
 	switch {
 	case difference.New == nil:
-		kind = deletedTuple
+		kind, style = deletedTuple, cli.Bad
 	case difference.Old == nil:
-		kind, shown = addedTuple, difference.New
+		kind, style, shown = addedTuple, cli.Good, difference.New
 	}
 	if d.onlyKind == kind {
-		return printTuple(d.env.IO, out, *shown)
+		return printTuple(d.env.IO, out.Writer, *shown)
 	}
 	if d.onlyKind != "" {
 		return nil
@@ -101,8 +100,7 @@ func (d *tenantDiff) print(out *bufio.Writer, difference migrate.Difference) err
 	if d.env.JSON {
 		return cli.PrintJSON(out, line)
 	}
-	_, err := fmt.Fprintf(out, "%-7s  %s\n", kind, text)
-	return err
+	return cli.Println(out, style.Textf("%-7s", kind), "  ", text)
 }
 
 // differenceJSON is a difference as printed with --json.

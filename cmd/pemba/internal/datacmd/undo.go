@@ -1,7 +1,6 @@
 package datacmd
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -104,6 +103,8 @@ const (
 	skipAction    undoAction = "skip"
 )
 
+var actionStyles = map[undoAction]cli.Style{restoreAction: cli.Good, resetAction: cli.Caution, deleteAction: cli.Bad}
+
 func actionOf(c bulk.Change) undoAction {
 	switch {
 	case c.IsSuperseded:
@@ -125,7 +126,7 @@ func (u *undo) printPlan(changes *bulk.Undo) error {
 	if u.dryRun {
 		destination = u.env.Out
 	}
-	out := bufio.NewWriter(destination)
+	out := cli.NewBuffer(destination)
 	counts := map[undoAction]int{}
 	isShortened := false
 	for c := range changes.Changes() {
@@ -149,15 +150,16 @@ func (u *undo) printPlan(changes *bulk.Undo) error {
 		fmt.Fprintln(u.env.Err, "note: the schema changed between these tokens, which is not reverted")
 	}
 	if counts[restoreAction]+counts[resetAction]+counts[deleteAction] > 0 {
-		fmt.Fprintln(u.env.Err, "warning: a write that changes nothing, such as deleting a tuple that is already gone, leaves no trace; "+
+		cli.Warnf(u.env.Err, "a write that changes nothing, such as deleting a tuple that is already gone, leaves no trace; "+
 			"repeat any later revocation or ban of these tuples")
 	}
 	return nil
 }
 
 // printAction prints one line of the plan. Flushing out reports its errors.
-func (u *undo) printAction(out *bufio.Writer, action undoAction, c bulk.Change) {
+func (u *undo) printAction(out *cli.Buffer, action undoAction, c bulk.Change) {
 	t := c.Reversal().Tuple
+	label := actionStyles[action].Textf("%-7s  ", action)
 	switch {
 	case u.dryRun && u.env.JSON:
 		_ = cli.PrintJSON(out, struct {
@@ -165,8 +167,8 @@ func (u *undo) printAction(out *bufio.Writer, action undoAction, c bulk.Change) 
 			cli.TupleJSON
 		}{action, cli.TupleToJSON(t)})
 	case action == resetAction:
-		fmt.Fprintf(out, "%-7s  %s to %s\n", action, c.After, t)
+		cli.Println(out, label, c.After, " to ", t)
 	default:
-		fmt.Fprintf(out, "%-7s  %s\n", action, t)
+		cli.Println(out, label, t)
 	}
 }

@@ -1,10 +1,8 @@
 package datacmd
 
 import (
-	"bufio"
 	"cmp"
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -46,7 +44,7 @@ type watch struct {
 	tokens bool
 	from   string
 
-	out *bufio.Writer
+	out *cli.Buffer
 
 	// printedToken is the last token that has appeared in the output.
 	printedToken string
@@ -57,14 +55,14 @@ func (w *watch) run(ctx context.Context, s *cli.Servers) error {
 	if err != nil {
 		return err
 	}
-	w.out = bufio.NewWriter(w.env.Data())
+	w.out = cli.NewBuffer(w.env.Data())
 	request := client.WatchRequest{From: w.from, Types: w.types, Filter: filter, Heartbeats: true, IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout)}
 	request.OnDisconnect = func(err error) {
 		why := ""
 		if err != nil {
 			why = ": " + cli.FormatError(s.WrapError(err))
 		}
-		fmt.Fprintf(w.env.Err, "pemba: the watch was interrupted and resumes%s\n", why)
+		cli.PrintProblem(w.env.Err, "the watch was interrupted and resumes"+why)
 	}
 	// All changes up to completeToken have been printed.
 	completeToken := ""
@@ -90,16 +88,14 @@ func (w *watch) print(r client.Revision) error {
 		return cli.PrintJSON(w.out, jsonRevision(r))
 	}
 	if r.SchemaChanged {
-		_, _ = w.out.WriteString("schema changed\n")
+		cli.Println(w.out, cli.Caution.Text("schema changed"))
 	}
 	for _, c := range r.Changes {
 		sign := "+ "
 		if c.Deleted {
 			sign = "- "
 		}
-		_, _ = w.out.WriteString(sign)
-		_, _ = w.out.WriteString(c.Tuple.String())
-		_ = w.out.WriteByte('\n')
+		cli.Println(w.out, cli.Verdict(!c.Deleted).Text(sign+c.Tuple.String()))
 	}
 	if w.tokens {
 		w.printedToken = r.Token

@@ -67,7 +67,7 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	readsStdin := slices.Contains(args, "-")
 	if readsStdin && o.print && o.op != client.Replace {
 		// A program may wait for its tuples to be printed before it sends more.
-		fmt.Fprintln(env.Err, "warning: with --print, tuples are written in the order of the input; put those that take access away first")
+		cli.Warnf(env.Err, "with --print, tuples are written in the order of the input; put those that take access away first")
 		plan, err := bulk.NewUnorderedPlan(s.Client, parseUpdates(expandArgs(args, cli.Lines(ctx, env.In)), o.op), o.config(env.IO))
 		if err != nil {
 			return err

@@ -25,8 +25,8 @@ func newAccountListCommand(env *cli.Env) *cobra.Command {
 			return printRows(env.IO, "ID NAME STATUS DESCRIPTION", func(token string) ([]*iampb.ServiceAccount, string, error) {
 				r, err := newAccounts(s).List(ctx, &iampb.ListServiceAccountsRequest{FolderId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetServiceAccounts(), r.GetNextPageToken(), err
-			}, func(m *iampb.ServiceAccount) []string {
-				return []string{m.GetId(), m.GetName(), accountStatus(m), m.GetDescription()}
+			}, func(m *iampb.ServiceAccount) []any {
+				return []any{m.GetId(), m.GetName(), statusCell(accountStatus(m), "active"), m.GetDescription()}
 			})
 		})
 }

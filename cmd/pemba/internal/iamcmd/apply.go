@@ -91,12 +91,12 @@ func reportErrors(stdio *cli.IO, err error) error {
 	case errors.As(err, &mistakes):
 		// Each mistake names its position, so the list needs no heading.
 	case errors.As(err, &missing):
-		fmt.Fprintln(stdio.Err, "pemba: nothing was done, because you lack these permissions:")
+		cli.PrintFailure(stdio.Err, "nothing was done, because you lack these permissions:")
 	default:
 		return err
 	}
 	for line := range strings.SplitSeq(err.Error(), "\n") {
-		fmt.Fprintln(stdio.Err, line)
+		cli.PrintMistake(stdio.Err, line, "")
 	}
 	return cli.ExitStatus(cli.ExitError)
 }
@@ -164,6 +164,17 @@ type plannedJSON struct {
 	Done   bool   `json:"done"`
 }
 
+// stepText styles the verb with which a line of a plan begins.
+func stepText(line string) cli.Text {
+	switch verb, _, _ := strings.Cut(line, " "); verb {
+	case "create", "add", "grant":
+		return cli.Good.Lead(line, " ")
+	case "delete", "remove", "revoke":
+		return cli.Bad.Lead(line, " ")
+	}
+	return cli.Caution.Lead(line, " ")
+}
+
 func printStep(stdio *cli.IO, step *iamfile.Step, done bool) error {
 	for _, line := range step.Lines() {
 		var err error
@@ -171,9 +182,9 @@ func printStep(stdio *cli.IO, step *iamfile.Step, done bool) error {
 		case stdio.JSON:
 			err = cli.PrintJSON(stdio.Data(), plannedJSON{line, done})
 		case done:
-			_, err = fmt.Fprintln(stdio.Out, "done: "+line)
+			err = cli.Println(stdio.Out, "done: ", stepText(line))
 		default:
-			_, err = fmt.Fprintln(stdio.Out, line)
+			err = cli.Println(stdio.Out, stepText(line))
 		}
 		if err != nil {
 			return err

@@ -2,7 +2,6 @@ package iamcmd
 
 import (
 	"context"
-	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -47,7 +46,7 @@ have the permission audit-trails.events.list, for example with the role auditor.
 			return r.GetEvents(), r.GetNextPageToken(), err
 		}, eventCells)
 		if missing != "" {
-			fmt.Fprintf(env.Err, "pemba: calls that these members have refused are missing, because they do not answer: %s\n", missing)
+			cli.PrintProblem(env.Err, "calls that these members have refused are missing, because they do not answer: "+missing)
 		}
 		return err
 	})
@@ -60,7 +59,7 @@ have the permission audit-trails.events.list, for example with the role auditor.
 }
 
 // eventCells returns the row of the table for an audit event.
-func eventCells(e *iamv1.AuditEvent) []string {
+func eventCells(e *iamv1.AuditEvent) []any {
 	caller := "system"
 	if auth := e.GetAuthentication(); auth != nil {
 		caller = strings.TrimSpace(auth.GetSubjectId() + " " + auth.GetSubjectName())
@@ -73,5 +72,5 @@ func eventCells(e *iamv1.AuditEvent) []string {
 		last := path[len(path)-1]
 		resource = last.GetResourceType() + "/" + last.GetResourceId()
 	}
-	return []string{timeText(e.GetEventTime()), strings.TrimPrefix(e.GetEventType(), "yandex.cloud.audit."), e.GetEventStatus(), caller, resource}
+	return []any{timeText(e.GetEventTime()), strings.TrimPrefix(e.GetEventType(), "yandex.cloud.audit."), statusCell(e.GetEventStatus(), "DONE"), caller, resource}
 }

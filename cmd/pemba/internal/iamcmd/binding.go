@@ -2,8 +2,6 @@ package iamcmd
 
 import (
 	"context"
-	"fmt"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -84,7 +82,7 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 }
 
 func printDeltas(stdio *cli.IO, deltas []*iamv1.AccessBindingDelta) error {
-	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
+	var table cli.Table
 	for _, d := range deltas {
 		if stdio.JSON {
 			if err := cli.PrintSparseMessage(stdio.Data(), d); err != nil {
@@ -92,19 +90,19 @@ func printDeltas(stdio *cli.IO, deltas []*iamv1.AccessBindingDelta) error {
 			}
 			continue
 		}
-		action := "granted"
+		action := cli.Good.Text("granted")
 		if d.GetAction() == iamv1.AccessBindingDelta_ACTION_REMOVE {
-			action = "revoked"
+			action = cli.Bad.Text("revoked")
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", action, d.GetAccessBinding().GetRoleId(), holderText(d.GetAccessBinding()))
+		table.Add(action, d.GetAccessBinding().GetRoleId(), holderText(d.GetAccessBinding()))
 	}
-	return w.Flush()
+	return table.Print(stdio.Out)
 }
 
 // printWarnings prints the server's warnings about a change on standard error.
 func printWarnings(stdio *cli.IO, warnings []string) {
 	for _, text := range warnings {
-		fmt.Fprintln(stdio.Err, "pemba: warning:", cli.OneLine(text))
+		cli.Println(stdio.Err, cli.Caution.Text("pemba: warning:"), " ", cli.OneLine(text))
 	}
 }
 

@@ -1,11 +1,9 @@
 package iamcmd
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/google/uuid"
@@ -97,50 +95,33 @@ func printCreated(stdio *cli.IO, op *operationpb.Operation, err error, m identif
 // printRows fetches all pages of a list and prints them as a table, or with --json as one object on
 // each line. columns has the headings, separated by spaces, and may be empty. cells returns the row
 // for one result.
-func printRows[R proto.Message](stdio *cli.IO, columns string, fetch func(token string) (page []R, next string, err error), cells func(R) []string) error {
-	var table bytes.Buffer
-	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+func printRows[R proto.Message, C any](stdio *cli.IO, columns string, fetch func(token string) (page []R, next string, err error), cells func(R) []C) error {
+	table := cli.Table{Header: strings.Fields(columns)}
 	for token, first := "", true; first || token != ""; first = false {
 		page, next, err := fetch(token)
 		if err != nil {
 			// Print the rows so far. The error of the request matters more than one from printing.
-			_ = printTable(stdio, w, &table)
+			_ = table.Print(stdio.Out)
 			return err
 		}
-		if first && columns != "" && len(page) > 0 && !stdio.JSON {
-			fmt.Fprintln(w, strings.ReplaceAll(columns, " ", "\t"))
-		}
 		for _, r := range page {
-			if stdio.JSON {
-				if err := cli.PrintSparseMessage(stdio.Data(), r); err != nil {
-					return err
-				}
-				continue
+			if !stdio.JSON {
+				cli.AddRow(&table, cells(r))
+			} else if err := cli.PrintSparseMessage(stdio.Data(), r); err != nil {
+				return err
 			}
-			row := cells(r)
-			for i := range row {
-				row[i] = stdio.Cell(row[i])
-			}
-			fmt.Fprintln(w, strings.Join(row, "\t"))
 		}
 		token = next
 	}
-	return printTable(stdio, w, &table)
+	return table.Print(stdio.Out)
 }
 
-// printTable flushes w into table and prints the table without spaces at the ends of its lines. These
-// spaces come from empty cells, which rows must have because tabwriter aligns a column only across
-// rows that contain it.
-func printTable(stdio *cli.IO, w *tabwriter.Writer, table *bytes.Buffer) error {
-	if err := w.Flush(); err != nil {
-		return err
+// statusCell returns the status of a resource, which stands out unless it is the usual one.
+func statusCell(status, usual string) cli.Text {
+	if status == usual {
+		return cli.Plain.Text(status)
 	}
-	for line := range strings.Lines(table.String()) {
-		if _, err := fmt.Fprintln(stdio.Out, strings.TrimRight(line, " \n")); err != nil {
-			return err
-		}
-	}
-	return nil
+	return cli.Caution.Text(status)
 }
 
 // printFields prints m as JSON with --json. Otherwise it prints pairs, in which names and values
@@ -153,13 +134,13 @@ func printFields(stdio *cli.IO, m proto.Message, pairs ...string) error {
 }
 
 func printPairs(stdio *cli.IO, pairs []string) error {
-	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
+	var table cli.Table
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
-			fmt.Fprintf(w, "%s\t%s\n", pairs[i], stdio.Cell(pairs[i+1]))
+			table.Add(pairs[i], pairs[i+1])
 		}
 	}
-	return w.Flush()
+	return table.Print(stdio.Out)
 }
 
 // timeText formats a time in UTC. It returns "" if t is nil.

@@ -54,8 +54,8 @@ func runWhyLine(ctx context.Context, stdio *cli.IO, s *cli.Servers, text string)
 		return err
 	}
 	if reply.GetAllowed() != (line.Decision == "allowed") {
-		fmt.Fprintf(stdio.Err, "pemba: warning: the recorded decision is %s, so the access bindings do not explain it; "+
-			"the scopes of an API key or a revoked login can also deny a request\n", cli.OneLine(line.Decision))
+		printWarnings(stdio, []string{"the recorded decision is " + line.Decision + ", so the access bindings do not explain it; " +
+			"the scopes of an API key or a revoked login can also deny a request"})
 	}
 	return printDecision(stdio, reply, denialText(reply))
 }

@@ -120,7 +120,7 @@ func printPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, resourc
 	case env.IO.JSON:
 		return cli.PrintMessage(env.IO.Data(), all)
 	case len(all.GetPermissions()) == 0:
-		fmt.Fprintf(env.Err, "pemba: you have no such permissions on %s, or it does not exist\n", resourceText(resource))
+		cli.PrintFailure(env.Err, "you have no such permissions on "+resourceText(resource)+", or it does not exist")
 		return nil
 	}
 	_, err := fmt.Fprintln(env.IO.Out, strings.Join(all.GetPermissions(), "\n"))

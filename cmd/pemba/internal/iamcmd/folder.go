@@ -25,8 +25,8 @@ func newFolderListCommand(env *cli.Env) *cobra.Command {
 			return printRows(env.IO, "ID NAME STATUS LABELS", func(token string) ([]*rmpb.Folder, string, error) {
 				r, err := newFolders(s).List(ctx, &rmpb.ListFoldersRequest{CloudId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetFolders(), r.GetNextPageToken(), err
-			}, func(f *rmpb.Folder) []string {
-				return []string{f.GetId(), f.GetName(), folderStatus(f), labelsText(f.GetLabels())}
+			}, func(f *rmpb.Folder) []any {
+				return []any{f.GetId(), f.GetName(), statusCell(folderStatus(f), "active"), labelsText(f.GetLabels())}
 			})
 		})
 }

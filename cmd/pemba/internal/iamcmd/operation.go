@@ -38,8 +38,8 @@ account, key or group, newest first.`,
 		}
 		return printRows(env.IO, "ID CREATED WHAT STATE", func(token string) ([]*operationpb.Operation, string, error) {
 			return page(ctx, s, resource.GetId(), token)
-		}, func(op *operationpb.Operation) []string {
-			return []string{op.GetId(), timeText(op.GetCreatedAt()), op.GetDescription(), operationState(op)}
+		}, func(op *operationpb.Operation) []any {
+			return []any{op.GetId(), timeText(op.GetCreatedAt()), op.GetDescription(), statusCell(operationState(op), "done")}
 		})
 	})
 }

@@ -33,7 +33,7 @@ func newQuotaListCommand(env *cli.Env) *cobra.Command {
 		return printRows(env.IO, "QUOTA USAGE LIMIT", func(string) ([]*quotapb.QuotaLimit, string, error) {
 			found, err := quotasOf(ctx, s, resource)
 			if len(found) > 0 && cli.CodeOf(err) == codes.PermissionDenied {
-				fmt.Fprintf(env.Err, "pemba: the quotas of some services are omitted: %v\n", err)
+				cli.PrintProblem(env.Err, "the quotas of some services are omitted: "+err.Error())
 				err = nil
 			}
 			return found, "", err

@@ -46,7 +46,7 @@ incomplete.`,
 		case len(findings) > 0:
 			return cli.ExitStatus(cli.ExitNo)
 		case !env.IO.JSON:
-			_, err = fmt.Fprintln(env.Out, "nothing found")
+			err = cli.Println(env.Out, cli.Good.Text("nothing found"))
 		}
 		return err
 	})
@@ -85,7 +85,7 @@ func readFindings(ctx context.Context, s *cli.Servers, organizations []string, r
 	return all, errors.Join(failures...)
 }
 
-func findingCells(f *iamv1.Finding) []string {
+func findingCells(f *iamv1.Finding) []any {
 	kind := strings.ReplaceAll(strings.TrimPrefix(f.GetKind().String(), "KIND_"), "_", "-")
-	return []string{strings.ToLower(kind), pathText(f.GetResourcePath()), f.GetDescription()}
+	return []any{cli.Caution.Text(strings.ToLower(kind)), pathText(f.GetResourcePath()), f.GetDescription()}
 }

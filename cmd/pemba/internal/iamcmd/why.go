@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -140,18 +139,17 @@ func printDecision(stdio *cli.IO, r *iamv1.WhyResponse, denial string) error {
 	if stdio.JSON {
 		err = cli.PrintMessage(stdio.Data(), r)
 	} else {
-		w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
-		if r.GetAllowed() {
-			fmt.Fprintln(w, "allowed")
-		} else {
-			fmt.Fprintln(w, "denied\n"+denial)
+		decision := cli.Good.Text("allowed")
+		if !r.GetAllowed() {
+			decision = cli.Join(cli.Bad.Text("denied"), "\n", denial)
 		}
+		var table cli.Table
 		for _, g := range r.GetGrants() {
 			b := g.GetAccessBinding()
 			holder := iamfile.WithExpiry(withName(r, subjectText(b.GetSubject())), expiryNanos(b.GetExpiresAt()))
-			fmt.Fprintf(w, "%s\tto %s\ton %s\n", withName(r, b.GetRoleId()), holder, withName(r, resourceText(g.GetResource())))
+			table.Add(withName(r, b.GetRoleId()), "to "+holder, "on "+withName(r, resourceText(g.GetResource())))
 		}
-		err = w.Flush()
+		err = cmp.Or(cli.Println(stdio.Out, decision), table.Print(stdio.Out))
 	}
 	if err == nil && !r.GetAllowed() {
 		err = cli.ExitStatus(cli.ExitNo)

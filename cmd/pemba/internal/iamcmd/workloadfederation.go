@@ -23,8 +23,8 @@ func newWorkloadFederationListCommand(env *cli.Env) *cobra.Command {
 			return printRows(env.IO, "ID NAME STATUS ISSUER", func(token string) ([]*oidcpb.Federation, string, error) {
 				r, err := newWorkloadFederations(s).List(ctx, &oidcpb.ListFederationsRequest{FolderId: args[0], PageSize: pageSize, PageToken: token})
 				return r.GetFederations(), r.GetNextPageToken(), err
-			}, func(f *oidcpb.Federation) []string {
-				return []string{f.GetId(), f.GetName(), workloadFederationStatus(f), f.GetIssuer()}
+			}, func(f *oidcpb.Federation) []any {
+				return []any{f.GetId(), f.GetName(), statusCell(workloadFederationStatus(f), "enabled"), f.GetIssuer()}
 			})
 		})
 }

@@ -1,7 +1,6 @@
 package opscmd
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -78,7 +77,7 @@ type auditOptions struct {
 	follow             bool
 	dir                string
 
-	out *bufio.Writer
+	out *cli.Buffer
 	// missing lists the nodes that did not answer for the previous page, so that the warning about them
 	// is not repeated.
 	missing []string
@@ -91,7 +90,7 @@ func (o *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	if err != nil {
 		return err
 	}
-	o.out = bufio.NewWriter(o.env.Out)
+	o.out = cli.NewBuffer(o.env.Out)
 	stream := &client.Stream[pb.AuditServiceClient, pb.ReadAuditTrailRequest, pb.ReadAuditTrailResponse]{
 		Stub: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: o.handle,
 		// One message holds a whole transaction.
@@ -151,7 +150,7 @@ func (o *auditOptions) readDir(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	o.out = bufio.NewWriter(o.env.Out)
+	o.out = cli.NewBuffer(o.env.Out)
 	q := audit.Query{Since: o.since.Time, Until: o.until.Time, Tenant: o.tenant, Caller: o.caller, Object: o.object, From: o.startToken}
 	for {
 		page, err := trail.Read(ctx, q, nil)
@@ -175,7 +174,7 @@ type recordJSON struct {
 // print prints a page of records and advances startToken past it.
 func (o *auditOptions) print(p *audit.Page) error {
 	if !slices.Equal(p.Missing, o.missing) && len(p.Missing) > 0 {
-		fmt.Fprintf(o.env.Err, "pemba: no answer from %s, whose refused calls are missing\n", strings.Join(p.Missing, ", "))
+		cli.PrintProblem(o.env.Err, "no answer from "+strings.Join(p.Missing, ", ")+", whose refused calls are missing")
 	}
 	o.missing = p.Missing
 	for i := range p.Records {
@@ -184,7 +183,7 @@ func (o *auditOptions) print(p *audit.Page) error {
 			r.Token = p.Next
 		}
 		if !o.env.JSON {
-			_, _ = o.out.WriteString(recordText(&r.Record))
+			cli.Print(o.out, recordText(&r.Record))
 		} else if err := cli.PrintJSON(o.out, r); err != nil {
 			return err
 		}
@@ -206,7 +205,7 @@ func gapText(r *audit.Record) string {
 
 // recordText formats a record as text. It escapes the fields that a caller of the server can choose, so
 // that they cannot imitate another record.
-func recordText(record *audit.Record) string {
+func recordText(record *audit.Record) cli.Text {
 	r := new(*record)
 	r.Caller = cli.Escape(r.Caller, "")
 	r.Message = cli.Escape(r.Message, "")
@@ -214,22 +213,21 @@ func recordText(record *audit.Record) string {
 	fmt.Fprintf(&b, "%s ", r.Time.Format("2006-01-02T15:04:05.000Z07:00"))
 	switch r.Kind {
 	case audit.Gap:
-		return b.String() + gapText(r) + "\n"
+		return cli.Join(b.String(), cli.Caution.Text(gapText(r)), "\n")
 	case audit.Replica, audit.Export, audit.Backup, audit.Credential:
 		fmt.Fprintf(&b, "%s from %s: %s %s%s\n", r.Caller, cmp.Or(r.Address, r.Node), r.Kind, cmp.Or(r.Message, r.Tenant, "of the cluster"), repeatedText(r))
-		return b.String()
+		return cli.Plain.Text(b.String())
 	case audit.KeysFile:
 		fmt.Fprintf(&b, "keys file of %s: %s\n", r.Node, r.Message)
-		return b.String()
+		return cli.Plain.Text(b.String())
 	case audit.Refused:
 		// A record that only counts calls above a limit lacks some fields.
-		fmt.Fprintf(&b, "%s from %s was refused by %s: %s %s",
-			cmp.Or(r.Caller, "a caller"), cmp.Or(r.Address, "some address"), r.Node, cmp.Or(r.Method, "some method"), r.Code)
+		text := cli.Join(b.String(), cmp.Or(r.Caller, "a caller"), " from ", cmp.Or(r.Address, "some address"), " was ", cli.Bad.Text("refused"),
+			" by ", r.Node, ": ", cmp.Or(r.Method, "some method"), " ", r.Code)
 		if r.Message != "" {
-			fmt.Fprintf(&b, ", %s", r.Message)
+			text = cli.Join(text, ", ", r.Message)
 		}
-		b.WriteString(repeatedText(r) + "\n")
-		return b.String()
+		return cli.Join(text, repeatedText(r), "\n")
 	}
 	b.WriteString(r.Caller)
 	if r.Address != "" {
@@ -237,7 +235,7 @@ func recordText(record *audit.Record) string {
 	}
 	if r.Kind == audit.TimeChange {
 		fmt.Fprintf(&b, ": %s, revision %d\n", r.Message, r.Revision)
-		return b.String()
+		return cli.Plain.Text(b.String())
 	}
 	fmt.Fprintf(&b, ": %s %s, revision %d\n", kindTexts[r.Kind], r.Tenant, r.Revision)
 	if r.Reason != "" {
@@ -251,16 +249,17 @@ func recordText(record *audit.Record) string {
 	if r.TokenAfter != "" {
 		fmt.Fprintf(&b, "  tokens %s %s\n", r.TokenBefore, r.TokenAfter)
 	}
+	text := cli.Plain.Text(b.String())
 	for _, c := range r.Deleted {
-		b.WriteString("  - " + c + "\n")
+		text = append(text, cli.Join("  ", cli.Bad.Text("- "+c), "\n")...)
 	}
 	for _, c := range r.Written {
-		b.WriteString("  + " + c + "\n")
+		text = append(text, cli.Join("  ", cli.Good.Text("+ "+c), "\n")...)
 	}
 	for _, key := range r.Records {
-		b.WriteString("  record " + key + "\n")
+		text = append(text, cli.Join("  record ", key, "\n")...)
 	}
-	return b.String()
+	return text
 }
 
 // repeatedText returns a suffix for a record that stands for several identical calls, and otherwise "".

@@ -8,13 +8,13 @@ import (
 )
 
 func TestRecordText_CannotForgeLines(t *testing.T) {
-	if text := recordText(&audit.Record{Kind: audit.Refused, Caller: "a\nb", Message: "c\nd"}); strings.Count(text, "\n") != 1 {
+	if text := recordText(&audit.Record{Kind: audit.Refused, Caller: "a\nb", Message: "c\nd"}).String(); strings.Count(text, "\n") != 1 {
 		t.Errorf("want one line: %q", text)
 	}
 }
 
 func TestRecordText_EscapesReasonsAndMetadata(t *testing.T) {
-	got := recordText(&audit.Record{Kind: audit.Write, Reason: "a\x1b[2J", Metadata: "{\n\"k\":\"\u202e", IsMetadataCut: true})
+	got := recordText(&audit.Record{Kind: audit.Write, Reason: "a\x1b[2J", Metadata: "{\n\"k\":\"\u202e", IsMetadataCut: true}).String()
 	want := "\n  reason a\\u001b[2J\n  metadata (cut) {\\u000a\"k\":\"\\u202e\n"
 	if !strings.HasSuffix(got, want) {
 		t.Errorf("got %q, want the suffix %q", got, want)

@@ -1,14 +1,12 @@
 package opscmd
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -221,19 +219,16 @@ func listBackups(ctx context.Context, stdio *cli.IO, location string, o backup.O
 		}
 		return nil
 	}
-	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
-	if len(entries) > 0 {
-		fmt.Fprintln(w, "TIME\tREVISION\tTUPLES\tSIZE\tNAME")
-	}
+	table := cli.Table{Header: []string{"TIME", "REVISION", "TUPLES", "SIZE", "NAME"}}
 	for _, e := range entries {
 		if e.Err != nil {
-			fmt.Fprintf(w, "-\t-\t-\t%s\t%s: %v\n", cli.BytesText(e.Size), e.Name, e.Err)
+			table.Add("-", "-", "-", cli.BytesText(e.Size), cli.Join(e.Name, ": ", cli.Bad.Text(cli.OneLine(e.Err.Error()))))
 			continue
 		}
 		m := &e.Manifest
-		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\n", m.Time.Format(time.RFC3339), m.Revision, tuplesIn(m), cli.BytesText(e.Size), e.Name)
+		table.Add(m.Time.Format(time.RFC3339), m.Revision, tuplesIn(m), cli.BytesText(e.Size), e.Name)
 	}
-	return w.Flush()
+	return table.Print(stdio.Out)
 }
 
 // An entryJSON is an archive in the output of "pemba backup list --json".
@@ -288,20 +283,18 @@ func verifyBackup(ctx context.Context, stdio *cli.IO, location string, o backup.
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, m)
 	}
-	var table bytes.Buffer
-	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(w, "cluster\t%s\nrevision\t%d\ntime\t%s\n", m.Cluster, m.Revision, m.Time.Format(time.RFC3339))
-	fmt.Fprintf(w, "feature level\t%d\nwritten by\tpemba %s\n", m.Level, m.Version)
+	var table cli.Table
+	table.Add("cluster", m.Cluster)
+	table.Add("revision", m.Revision)
+	table.Add("time", m.Time.Format(time.RFC3339))
+	table.Add("feature level", m.Level)
+	table.Add("written by", "pemba "+m.Version)
 	if m.Partial {
-		fmt.Fprintln(w, "content\tone tenant")
+		table.Add("content", "one tenant")
 	}
 	if m.MasterKey != "" {
-		fmt.Fprintf(w, "IAM master key\t%s\n", m.MasterKey)
+		table.Add("IAM master key", m.MasterKey)
 	}
-	fmt.Fprintf(w, "tuples\t%s\n", tuplesIn(m))
-	if err := w.Flush(); err != nil {
-		return err
-	}
-	_, err = table.WriteTo(stdio.Out)
-	return err
+	table.Add("tuples", tuplesIn(m))
+	return table.Print(stdio.Out)
 }

@@ -49,9 +49,12 @@ func (o *databaseCheckOptions) run(ctx context.Context, stdio *cli.IO) error {
 	if stdio.JSON {
 		err = cli.PrintJSON(stdio.Out, map[string]any{"findings": findings})
 	} else {
+		styles := map[dbcheck.Level]cli.Style{dbcheck.OK: cli.Good, dbcheck.Warning: cli.Caution, dbcheck.Problem: cli.Bad}
+		var table cli.Table
 		for _, f := range findings {
-			fmt.Fprintf(stdio.Out, "%-8s %s: %s\n", f.Level, f.Topic, f.Message)
+			table.Add(styles[f.Level].Textf("%-7s", f.Level), f.Topic+": "+cli.OneLine(f.Message))
 		}
+		err = table.Print(stdio.Out)
 	}
 	if err == nil && slices.ContainsFunc(findings, func(f dbcheck.Finding) bool { return f.Level == dbcheck.Problem }) {
 		return cli.ExitStatus(cli.ExitNo)

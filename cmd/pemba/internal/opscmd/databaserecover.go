@@ -92,7 +92,7 @@ func (o *databaseRecoverOptions) run(ctx context.Context, stdio *cli.IO) error {
 func printRecoveryPlan(w io.Writer, loss pglog.Loss) {
 	switch {
 	case loss.IsNoticed:
-		fmt.Fprintln(w, "A node has noticed that the database has lost writes.")
+		cli.Println(w, cli.Bad.Text("A node has noticed that the database has lost writes."))
 	case loss.Recovered != nil:
 		fmt.Fprintf(w, "The database was already recovered at %s, and no node has noticed a loss since.\n", loss.Recovered.UTC().Format(time.RFC3339))
 	default:

@@ -3,7 +3,6 @@ package opscmd
 import (
 	"fmt"
 	"io"
-	"text/tabwriter"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -16,24 +15,24 @@ func usesDatabase(r *pb.StatusResponse) bool {
 
 // writeDatabaseStatus works like writeStatus for a node that uses a database.
 func writeDatabaseStatus(out io.Writer, r *pb.StatusResponse) error {
-	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	database := "available"
+	var table cli.Table
+	database := cli.Good.Text("available")
 	if r.GetState() == pb.NodeState_NODE_STATE_DISCONNECTED {
-		database = "not available"
+		database = cli.Bad.Text("not available")
 	}
-	fmt.Fprintf(w, "node\t%s (pemba %s)\n", r.GetNodeId(), r.GetVersion())
-	fmt.Fprintf(w, "database\t%s, %s\n", database, contactText(r.GetLastContact().AsDuration()))
-	fmt.Fprintf(w, "cluster\t%s, incarnation %d\n", r.GetClusterId(), r.GetIncarnation())
+	table.Add("node", fmt.Sprintf("%s (pemba %s)", r.GetNodeId(), r.GetVersion()))
+	table.Add("database", cli.Join(database, ", ", contactText(r.GetLastContact().AsDuration())))
+	table.Add("cluster", fmt.Sprintf("%s, incarnation %d", r.GetClusterId(), r.GetIncarnation()))
 	if r.GetLevelHeld() {
-		fmt.Fprintf(w, "level\t%s\n", heldText(r.GetLevel()))
+		table.Add("level", heldText(r.GetLevel()))
 	}
-	fmt.Fprintf(w, "memory\t%s of %s\n", cli.BytesText(r.GetMemoryUsedBytes()), cli.BytesText(r.GetMemoryLimitBytes()))
+	table.Add("memory", fmt.Sprintf("%s of %s", cli.BytesText(r.GetMemoryUsedBytes()), cli.BytesText(r.GetMemoryLimitBytes())))
 	for _, n := range r.GetNodes() {
-		fmt.Fprintf(w, "running\t%s\n", runningNodeText(r, n))
+		table.Add("running", nodeStyle(n).Text(runningNodeText(r, n)))
 	}
-	writeSyncs(w, r)
-	writeProblems(w, r)
-	return w.Flush()
+	addSyncs(&table, r)
+	addProblems(&table, r)
+	return table.Print(out)
 }
 
 // runningNodeText describes a node of the status r in one line.

@@ -79,7 +79,7 @@ func runBundle(ctx context.Context, stdio *cli.IO, s *cli.Servers, o bundleOptio
 	}
 
 	for _, problem := range b.Missing {
-		fmt.Fprintln(stdio.Err, "pemba: not collected:", problem)
+		cli.PrintProblem(stdio.Err, fmt.Sprint("not collected: ", problem))
 	}
 	if stdio.JSON {
 		err = cli.PrintJSON(stdio.Out, map[string]any{"file": name, "missing": b.Missing})

@@ -41,7 +41,7 @@ file. For nodes on other machines, "pemba cluster status" is more useful.`,
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
 			text, ok := getHealth(ctx, url)
-			fmt.Fprintln(stdio.Out, text)
+			cli.Println(stdio.Out, cli.Verdict(ok).Text(text))
 			if !ok {
 				return cli.ExitStatus(cli.ExitNo)
 			}

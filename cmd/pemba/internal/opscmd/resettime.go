@@ -88,7 +88,7 @@ func printTimeReset(w io.Writer, plan *pb.ResetTimeResponse) {
 	if len(plan.GetRevived()) == 0 {
 		fmt.Fprintln(w, "No stored tuple, key or login expires between these times.")
 	} else {
-		fmt.Fprintln(w, "These count as expired now, and would be valid again:")
+		cli.Println(w, cli.Caution.Text("These count as expired now, and would be valid again:"))
 	}
 	for _, r := range plan.GetRevived() {
 		count := fmt.Sprint(r.GetCount())

@@ -68,7 +68,7 @@ func (r *rollout) check(ctx context.Context, out io.Writer) error {
 	}
 	before, oldSum, exists := parseRolloutState(r.from)
 	if !exists || oldSum == newSum {
-		fmt.Fprintln(out, "the change restarts no voter")
+		cli.Println(out, cli.Good.Text("the change restarts no voter"))
 		return nil
 	}
 	// The last pod is replaced first, and Kubernetes waits for it. So it may be down.
@@ -77,7 +77,7 @@ func (r *rollout) check(ctx context.Context, out io.Writer) error {
 	for {
 		down, reasons := r.findUnready(ctx, others)
 		if len(down) == 0 {
-			fmt.Fprintln(out, "the change stops one voter at a time")
+			cli.Println(out, cli.Good.Text("the change stops one voter at a time"))
 			return nil
 		}
 		if !time.Now().Before(end) {
@@ -117,7 +117,8 @@ func (r *rollout) findUnready(ctx context.Context, count int) (pods, reasons []s
 func (r *rollout) explain(out io.Writer, down, reasons []string) {
 	kubectl, pods := "kubectl -n "+r.namespace, "pod/"+strings.Join(down, " pod/")
 	patch := fmt.Sprintf("%s patch statefulset %s -p", kubectl, r.statefulSet)
-	fmt.Fprintf(out, `This change would stop a second voter, so nothing was changed. These voters are not ready:
+	cli.Print(out, cli.Bad.Text("This change would stop a second voter, so nothing was changed."))
+	fmt.Fprintf(out, ` These voters are not ready:
 
   %[1]s
 

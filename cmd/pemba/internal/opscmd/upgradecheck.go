@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,8 +35,9 @@ type upgradeCheck struct {
 
 // An upgradeResult is the outcome of one check, as the user reads it.
 type upgradeResult struct {
-	name string
-	text string
+	style cli.Style
+	name  string
+	text  string
 }
 
 func newUpgradeCheckCommand(env *cli.Env) *cobra.Command {
@@ -90,7 +90,7 @@ func (u *upgradeCheck) report(name, format string, args ...any) {
 // fail records a result that would make the upgrade fail.
 func (u *upgradeCheck) fail(name, format string, args ...any) {
 	u.failed = true
-	u.report(name, "PROBLEM: "+format, args...)
+	u.results = append(u.results, upgradeResult{name: name, text: "PROBLEM: " + fmt.Sprintf(format, args...), style: cli.Bad})
 }
 
 // print prints the results. If a check has failed, it returns an error that sets the exit status to 1.
@@ -104,11 +104,11 @@ func (u *upgradeCheck) print() error {
 			return err
 		}
 	} else {
-		w := tabwriter.NewWriter(u.env.Out, 0, 0, 2, ' ', 0)
+		var table cli.Table
 		for _, r := range u.results {
-			fmt.Fprintf(w, "%s\t%s\n", r.name, r.text)
+			table.Add(r.name, r.style.Text(r.text))
 		}
-		if err := w.Flush(); err != nil {
+		if err := table.Print(u.env.Out); err != nil {
 			return err
 		}
 	}

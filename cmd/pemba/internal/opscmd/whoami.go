@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,7 +35,7 @@ func runWhoami(ctx context.Context, stdio *cli.IO, s *cli.Servers) error {
 	if stdio.JSON {
 		return cli.PrintMessage(stdio.Out, r)
 	}
-	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
+	var table cli.Table
 	name := "anonymous; the server requires no key"
 	if r.GetName() != "" {
 		name = fmt.Sprintf("%s (%s)", r.GetName(), r.GetCredential())
@@ -45,12 +44,12 @@ func runWhoami(ctx context.Context, stdio *cli.IO, s *cli.Servers) error {
 	if r.GetExpireTime() != nil {
 		expires = r.GetExpireTime().AsTime().Format(time.RFC3339)
 	}
-	fmt.Fprintf(w, "caller\t%s\n", stdio.Cell(name))
-	fmt.Fprintf(w, "scopes\t%s\n", strings.Join(r.GetScopes(), " "))
-	fmt.Fprintf(w, "tenants\t%s\n", cmp.Or(strings.Join(r.GetTenants(), " "), "all"))
-	fmt.Fprintf(w, "expires\t%s\n", expires)
-	fmt.Fprintf(w, "requests\t%s\n", perSecond(r.GetRequestsPerSecond()))
-	return w.Flush()
+	table.Add("caller", name)
+	table.Add("scopes", strings.Join(r.GetScopes(), " "))
+	table.Add("tenants", cmp.Or(strings.Join(r.GetTenants(), " "), "all"))
+	table.Add("expires", expires)
+	table.Add("requests", perSecond(r.GetRequestsPerSecond()))
+	return table.Print(stdio.Out)
 }
 
 func perSecond(limit uint32) string {

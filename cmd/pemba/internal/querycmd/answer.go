@@ -54,11 +54,12 @@ func jsonAnswer(a answer) answerJSON {
 }
 
 // decisionText formats a decision. For a conditional one, it adds the names of the missing context.
-func decisionText(d pb.Decision, missing []string) string {
+func decisionText(d pb.Decision, missing []string) cli.Text {
+	name := cli.OutcomeText(cli.DecisionName(d))
 	if d == pb.Decision_DECISION_CONDITIONAL && len(missing) > 0 {
-		return cli.DecisionName(d) + ": missing context " + strings.Join(missing, ", ")
+		return cli.Join(name, ": missing context ", strings.Join(missing, ", "))
 	}
-	return cli.DecisionName(d)
+	return name
 }
 
 func itemKey(i *pb.BatchCheckItem) tuple.Key {

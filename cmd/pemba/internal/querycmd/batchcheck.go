@@ -121,6 +121,5 @@ func printAnswer(stdio *cli.IO, q tuple.Key, r *pb.BatchCheckResult) error {
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, batchAnswer{q.Object.String(), q.Relation, q.Subject.String(), jsonAnswer(r)})
 	}
-	_, err := fmt.Fprintf(stdio.Data(), "%s %s %s: %s\n", q.Object, q.Relation, q.Subject, decisionText(r.GetDecision(), r.GetMissingContext()))
-	return err
+	return cli.Println(stdio.Data(), q.Object, " ", q.Relation, " ", q.Subject, ": ", decisionText(r.GetDecision(), r.GetMissingContext()))
 }

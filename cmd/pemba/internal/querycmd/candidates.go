@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"text/tabwriter"
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
@@ -52,11 +51,11 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, r client.
 		found = append(found, candidateJSON{Object: r.Type + ":" + id})
 	}
 	if !env.JSON {
-		table := tabwriter.NewWriter(env.Data(), 0, 0, 2, ' ', 0)
+		var table cli.Table
 		for _, c := range found {
-			fmt.Fprintf(table, "%s\t%s\n", cmp.Or(c.Relation, "id"), cmp.Or(c.Subject, c.Object))
+			table.Add(cmp.Or(c.Relation, "id"), cmp.Or(c.Subject, c.Object))
 		}
-		return table.Flush()
+		return table.Print(env.Data())
 	}
 	out := bufio.NewWriter(env.Out)
 	for _, c := range found {

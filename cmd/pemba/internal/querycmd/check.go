@@ -2,7 +2,6 @@ package querycmd
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -86,7 +85,7 @@ func runCheck(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, 
 	if env.JSON {
 		err = cli.PrintJSON(env.Out, jsonAnswer(reply))
 	} else {
-		_, err = fmt.Fprintln(env.Out, decisionText(reply.GetDecision(), reply.GetMissingContext()))
+		err = cli.Println(env.Out, decisionText(reply.GetDecision(), reply.GetMissingContext()))
 	}
 	if err != nil {
 		return err

@@ -1,7 +1,6 @@
 package querycmd
 
 import (
-	"bufio"
 	"cmp"
 	"errors"
 	"fmt"
@@ -39,7 +38,7 @@ type listSummary struct {
 
 // printAll prints the results and what follows them. It fails if a result could not be decided.
 func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.Listed, error]) error {
-	out := bufio.NewWriter(l.env.Data())
+	out := cli.NewBuffer(l.env.Data())
 	count, unusual := 0, map[string]int{}
 	var status error
 	for r, err := range results {
@@ -67,7 +66,7 @@ func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.Listed, error])
 	}
 	delete(unusual, "")
 	for _, kind := range slices.Sorted(maps.Keys(unusual)) {
-		fmt.Fprintf(l.env.Err, "pemba: of these, %s: %d\n", kind, unusual[kind])
+		cli.PrintProblem(l.env.Err, fmt.Sprintf("of these, %s: %d", kind, unusual[kind]))
 	}
 	cli.NoteLimit(l.env.IO, l.page)
 	return status
@@ -88,7 +87,7 @@ func kindOf(r client.Listed) string {
 	return ""
 }
 
-func (l *list) print(out *bufio.Writer, r client.Listed) error {
+func (l *list) print(out *cli.Buffer, r client.Listed) error {
 	name := l.name(r.ID)
 	failure, isFailed := errors.AsType[*client.Error](r.Err)
 	switch {
@@ -98,15 +97,20 @@ func (l *list) print(out *bufio.Writer, r client.Listed) error {
 		if err := out.Flush(); err != nil {
 			return err
 		}
-		_, err := fmt.Fprintf(l.env.Err, "pemba: %s: %s\n", name, withFix(failure.Message, failure.Fix))
-		return err
+		cli.PrintFailure(l.env.Err, name+": "+withFix(failure.Message, failure.Fix))
+		return nil
 	case r.Decision == client.Conditional:
-		name += "  conditional on " + strings.Join(r.Missing, ", ")
+		return cli.Println(out, name, conditionText(r.Missing))
 	case r.Decision == client.Denied:
-		name += "  except"
+		return cli.Println(out, name, "  ", cli.Bad.Text("except"))
 	}
 	_, err := fmt.Fprintln(out, name)
 	return err
+}
+
+// conditionText returns what follows a conditional result of a list.
+func conditionText(missing []string) cli.Text {
+	return cli.Join("  ", cli.Caution.Text("conditional"), " on ", strings.Join(missing, ", "))
 }
 
 // A listedJSON is one result of a list in the output of --json.

@@ -2,8 +2,6 @@ package querycmd
 
 import (
 	"context"
-	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -63,16 +61,16 @@ func listPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 func printPermissions(stdio *cli.IO, reply *pb.ListPermissionsResponse) error {
 	var failed error
 	for _, p := range reply.GetPermissions() {
-		line := p.GetName()
+		line := cli.Plain.Text(p.GetName())
 		switch {
 		case p.GetError() != nil:
 			failed = cli.ExitStatus(cli.ExitError)
-			fmt.Fprintf(stdio.Err, "pemba: %s: %s\n", line, itemError(p.GetError()))
+			cli.PrintFailure(stdio.Err, p.GetName()+": "+itemError(p.GetError()))
 			continue
 		case p.GetDecision() == pb.Decision_DECISION_CONDITIONAL:
-			line += "  conditional on " + strings.Join(p.GetMissingContext(), ", ")
+			line = cli.Join(line, conditionText(p.GetMissingContext()))
 		}
-		if _, err := fmt.Fprintln(stdio.Out, line); err != nil {
+		if err := cli.Println(stdio.Out, line); err != nil {
 			return err
 		}
 	}

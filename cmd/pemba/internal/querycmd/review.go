@@ -1,7 +1,6 @@
 package querycmd
 
 import (
-	"bufio"
 	"bytes"
 	"cmp"
 	"context"
@@ -10,7 +9,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
@@ -120,10 +118,10 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 		return fmt.Errorf("read the server's review: %w", err)
 	}
 	if reply.GetUnknown() != "" {
-		fmt.Fprintf(r.env.Err, "warning: %s; it has only the access that wildcards give\n", reply.GetUnknown())
+		cli.Warnf(r.env.Err, "%s; it has only the access that wildcards give", reply.GetUnknown())
 	}
 	// Flushing out reports the errors of all writes to it.
-	out := bufio.NewWriter(r.env.Out)
+	out := cli.NewBuffer(r.env.Out)
 	status := cli.ExitOK
 	switch {
 	case r.isCSV:
@@ -138,7 +136,7 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 	}
 	if file.Status != review.Complete {
 		// The warning at the beginning of the output may have scrolled away, or gone into a file.
-		fmt.Fprintf(r.env.Err, "warning: the review is %s\n", file.Status)
+		cli.Warnf(r.env.Err, "the review is %s", file.Status)
 		fmt.Fprintf(r.env.Err, narrowingHint, file.Token)
 		status = cli.ExitInconclusive
 	}
@@ -174,7 +172,7 @@ func (r *reviewCommand) fetch(ctx context.Context, s *cli.Servers, args []string
 // printHeading prints what a review is about, after a warning if it is incomplete.
 func printHeading(out io.Writer, h *review.Header) {
 	if h.Status != review.Complete {
-		fmt.Fprintf(out, "warning: the review is %s; there may be more access than it shows\n", h.Status)
+		cli.Warnf(out, "the review is %s; there may be more access than it shows", h.Status)
 	}
 	fmt.Fprintf(out, "review of %s in tenant %s at %s, token %s\n", h.Review, h.Tenant, h.Time, h.Token)
 }
@@ -218,6 +216,8 @@ func (r *reviewCommand) printReview(out io.Writer, reply *pb.ReviewResponse, fil
 	return nil
 }
 
+var changeStyles = map[review.ChangeKind]cli.Style{review.Gained: cli.Good, review.Lost: cli.Bad}
+
 // printChanges prints the changes between two reviews, and returns the exit status.
 func (r *reviewCommand) printChanges(out io.Writer, earlier, later *review.File) (int, error) {
 	changes, err := review.Compare(earlier, later)
@@ -225,7 +225,7 @@ func (r *reviewCommand) printChanges(out io.Writer, earlier, later *review.File)
 		return 0, fmt.Errorf("--against %s: %w; use the same argument, --subject, --permission and --tenant", r.against, err)
 	}
 	if !isSameTenant(earlier.Token, later.Token) {
-		fmt.Fprintf(r.env.Err, "warning: %s is from another cluster, or from another tenant of the same name\n", r.against)
+		cli.Warnf(r.env.Err, "%s is from another cluster, or from another tenant of the same name", r.against)
 	}
 	status := cli.ExitOK
 	switch {
@@ -238,14 +238,14 @@ func (r *reviewCommand) printChanges(out io.Writer, earlier, later *review.File)
 		return status, cli.PrintJSON(out, map[string]any{"old": earlier.Header, "new": later.Header, "changes": append([]review.Change{}, changes...)})
 	}
 	if earlier.Status != review.Complete {
-		fmt.Fprintf(out, "warning: the review in %s is %s; rows that it lacks are shown as unknown\n", r.against, earlier.Status)
+		cli.Warnf(out, "the review in %s is %s; rows that it lacks are shown as unknown", r.against, earlier.Status)
 	}
 	printHeading(out, &later.Header)
 	if later.Status != review.Complete {
 		fmt.Fprintln(out, "rows that are missing now are not reported")
 	}
 	fmt.Fprintf(out, "changes since %s: %d\n", earlier.Time, len(changes))
-	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	var table cli.Table
 	for _, c := range changes {
 		before, after := c.Old.Via, c.New.Via
 		if c.Kind == review.Changed && before == after {
@@ -254,10 +254,10 @@ func (r *reviewCommand) printChanges(out io.Writer, earlier, later *review.File)
 		if c.New.Author != "" {
 			after += ", by " + c.New.Author
 		}
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s -> %s\n", c.Kind, c.New.Subject, c.New.Permission, c.New.Object,
-			strings.TrimSpace(decisionCell(&c.Old)+" "+before), strings.TrimSpace(decisionCell(&c.New)+" "+after))
+		table.Add(cmp.Or(changeStyles[c.Kind], cli.Caution).Text(string(c.Kind)), c.New.Subject, c.New.Permission, c.New.Object,
+			strings.TrimSpace(decisionCell(&c.Old)+" "+before)+" -> "+strings.TrimSpace(decisionCell(&c.New)+" "+after))
 	}
-	return status, table.Flush()
+	return status, table.Print(out)
 }
 
 // isSameTenant reports whether two consistency tokens are of the same tenant of the same cluster.
@@ -281,19 +281,19 @@ func printSummary(w io.Writer, scope pb.ReviewResponse_Scope, lines []*pb.Review
 		if lines[0].GetOnlySubtracted() {
 			heading += " (" + review.OnlySubtracted + ")"
 		}
-		fmt.Fprintln(w, heading)
+		cli.Println(w, cli.Heading.Text(heading))
 		n, indirect := 0, 0
 		for ; n < len(lines) && lines[n].GetPermission() == lines[0].GetPermission() && lines[n].GetType() == lines[0].GetType(); n++ {
-			mark := "!"
+			mark := cli.Caution.Text("!")
 			switch lines[n].GetKind() {
 			case pb.ReviewLine_KIND_DIRECT:
-				mark = "*"
+				mark = cli.Plain.Text("*")
 			case pb.ReviewLine_KIND_INDIRECT:
-				mark = " "
+				mark = cli.Plain.Text(" ")
 				indirect++
 			}
 			if notes := notesOf(lines[n]); indirect <= maxIndirectLines || notes != "" {
-				fmt.Fprintf(w, "  %s %s%s\n", mark, lines[n].GetText(), notes)
+				cli.Println(w, "  ", mark, " ", lines[n].GetText(), notes)
 			}
 		}
 		if indirect > maxIndirectLines {

@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/graph"
@@ -15,8 +14,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// tableWidth is the width beyond which further permissions go into another table.
-const tableWidth = 100
+// pipeWidth is the width beyond which further permissions go into another table, unless a terminal sets it.
+const pipeWidth = 98
 
 // A reviewTable shows the records of one type of objects, with a line for each subject and object, and a column for each permission.
 type reviewTable struct {
@@ -118,47 +117,43 @@ func (t *reviewTable) cell(l *reviewLine, permission string, isComplete bool) st
 	return "yes"
 }
 
-// A column is a heading followed by its cells.
-type column []string
-
-func (c column) width() (n int) {
-	for _, cell := range c {
-		n = max(n, utf8.RuneCountInString(cell))
-	}
-	return n + 2
-}
+var cellStyles = map[string]cli.Style{"yes": cli.Good, "until": cli.Good, "if": cli.Caution, "?": cli.Caution, "except": cli.Bad, "failed": cli.Bad}
 
 // printReviewTables prints the tables and a legend. The caller must check w for errors.
 func printReviewTables(w io.Writer, tables []*reviewTable, scope pb.ReviewResponse_Scope, isComplete bool) {
 	isUsed := map[string]bool{}
 	var subtracted []string
 	for _, t := range tables {
-		objects, subjects := column{"OBJECT"}, column{"SUBJECT"}
+		names := func(object, subject string) []string {
+			switch scope {
+			case pb.ReviewResponse_SCOPE_OBJECT:
+				return []string{subject}
+			case pb.ReviewResponse_SCOPE_SUBJECT:
+				return []string{object}
+			}
+			return []string{object, subject}
+		}
+		keys := names("OBJECT", "SUBJECT")
+		table := cli.Table{Header: slices.Concat(keys, t.permissions), Keys: len(keys), PipeWidth: pipeWidth}
 		for _, l := range t.lines {
-			objects, subjects = append(objects, l.object), append(subjects, l.subject)
 			for _, r := range l.records {
 				if name := t.objectType + "#" + r.Permission; strings.HasPrefix(r.Note, review.OnlySubtracted) && !slices.Contains(subtracted, name) {
 					subtracted = append(subtracted, name)
 				}
 			}
-		}
-		names := []column{objects, subjects}
-		switch scope {
-		case pb.ReviewResponse_SCOPE_OBJECT:
-			names = names[1:]
-		case pb.ReviewResponse_SCOPE_SUBJECT:
-			names = names[:1]
-		}
-		var decisions []column
-		for _, permission := range t.permissions {
-			c := column{permission}
-			for _, l := range t.lines {
-				c = append(c, t.cell(l, permission, isComplete))
-				isUsed[c[len(c)-1]] = true
+			var row []any
+			for _, name := range names(l.object, l.subject) {
+				row = append(row, name)
 			}
-			decisions = append(decisions, c)
+			for _, permission := range t.permissions {
+				cell := t.cell(l, permission, isComplete)
+				isUsed[cell] = true
+				row = append(row, cellStyles[cell].Text(cell))
+			}
+			table.Add(row...)
 		}
-		printColumns(w, names, decisions)
+		fmt.Fprintln(w)
+		_ = table.Print(w)
 	}
 	var legend []string
 	for _, m := range cellMeanings {
@@ -171,32 +166,6 @@ func printReviewTables(w io.Writer, tables []*reviewTable, scope pb.ReviewRespon
 	}
 	if len(legend) > 0 {
 		fmt.Fprintf(w, "\n%s\n", strings.Join(legend, "\n"))
-	}
-}
-
-// printColumns prints as many tables as the decisions need. Each begins with the names.
-func printColumns(w io.Writer, names, decisions []column) {
-	for len(decisions) > 0 {
-		var columns []column
-		var widths []int
-		total := 0
-		for i, c := range slices.Concat(names, decisions) {
-			width := c.width()
-			total += width
-			if i > len(names) && total > tableWidth {
-				break
-			}
-			columns, widths = append(columns, c), append(widths, width)
-		}
-		decisions = decisions[len(columns)-len(names):]
-		fmt.Fprintln(w)
-		for row := range columns[0] {
-			var line strings.Builder
-			for i, c := range columns {
-				fmt.Fprintf(&line, "%-*s", widths[i], c[row])
-			}
-			fmt.Fprintln(w, strings.TrimRight(line.String(), " "))
-		}
 	}
 }
 

@@ -65,7 +65,7 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 			return err
 		}
 	case line.IsContextOmitted:
-		fmt.Fprintln(env.Err, "warning: the context of the check was not recorded; supply it with --context and --contextual")
+		cli.Warnf(env.Err, "the context of the check was not recorded; supply it with --context and --contextual")
 	}
 	request := &pb.ExplainRequest{Check: check, Remedies: !o.tree, Audit: o.audit, DecisionTime: timestamppb.New(line.Time), Model: line.Model}
 	reply, err := askWhy(ctx, env.IO, s, request)
@@ -79,7 +79,7 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 	case err != nil:
 		return err
 	case line.Decision != "" && cli.OutcomeName(answer.GetDecision()) != line.Decision:
-		fmt.Fprintf(env.Err, "warning: the recorded decision is %s, so this explanation does not apply to it\n", cli.OneLine(line.Decision))
+		cli.Warnf(env.Err, "the recorded decision is %s, so this explanation does not apply to it", cli.OneLine(line.Decision))
 	}
 	return o.print(env.IO, reply)
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
@@ -105,12 +104,13 @@ func (r *replayReport) sort() {
 	})
 }
 
-func (r *replayReport) String() string {
-	var b strings.Builder
+// text describes the report for people.
+func (r *replayReport) text() cli.Text {
 	isList := func(g *replayGroup) bool { return g.Before == answeredList }
-	r.writeSection(&b, r.Checks, "check", "would change", func(g *replayGroup) bool { return !g.IsContextOmitted && !isList(g) })
-	r.writeSection(&b, r.ContextOmitted, "check", "whose context was left out would change without it", func(g *replayGroup) bool { return g.IsContextOmitted })
-	r.writeSection(&b, r.Lists, "list", "would fail; results of lists are not compared", isList)
+	text := cli.Join(
+		r.section(r.Checks, "check", "would change", func(g *replayGroup) bool { return !g.IsContextOmitted && !isList(g) }),
+		r.section(r.ContextOmitted, "check", "whose context was left out would change without it", func(g *replayGroup) bool { return g.IsContextOmitted }),
+		r.section(r.Lists, "list", "would fail; results of lists are not compared", isList))
 	for _, skipped := range []struct {
 		n      int
 		reason string
@@ -119,39 +119,39 @@ func (r *replayReport) String() string {
 		{r.Malformed, "with malformed questions"}, {int(r.Dropped), "that the log has dropped"},
 	} {
 		if skipped.n > 0 {
-			fmt.Fprintf(&b, "not compared: %s %s\n", cli.CountText(skipped.n, "line"), skipped.reason)
+			text = cli.Join(text, cli.Caution.Text("not compared"), ": ", cli.CountText(skipped.n, "line"), " ", skipped.reason, "\n")
 		}
 	}
 	if r.IsSampled {
-		b.WriteString("the log is a sample, so rare callers may be missing\n")
+		text = cli.Join(text, "the log is a sample, so rare callers may be missing\n")
 	}
-	return b.String()
+	return text
 }
 
-// writeSection writes a heading such as "3 of 100 checks would change", followed by the groups for which
-// selects returns true. It writes nothing if total is 0.
-func (r *replayReport) writeSection(b *strings.Builder, total int, noun, predicate string, selects func(*replayGroup) bool) {
+// section returns a heading such as "3 of 100 checks would change", followed by the groups for which
+// selects returns true. It is empty if total is 0.
+func (r *replayReport) section(total int, noun, predicate string, selects func(*replayGroup) bool) cli.Text {
 	if total == 0 {
-		return
+		return nil
 	}
-	var rows strings.Builder
+	var rows cli.Text
 	changed := 0
 	for _, g := range r.Differences {
 		if !selects(g) {
 			continue
 		}
 		changed += g.Count
-		row := fmt.Sprintf("%s: %d %s -> %s", g.Permission, g.Count, g.Before, g.After)
+		before, reason := fmt.Sprintf("%s: %d %s", g.Permission, g.Count, g.Before), ""
 		if g.Caller != "" {
-			row = g.Caller + ", " + row
+			before = g.Caller + ", " + before
 		}
 		if g.Reason != "" {
-			row += " (" + g.Reason + ")"
+			reason = " (" + cli.OneLine(g.Reason) + ")"
 		}
-		rows.WriteString("  " + cli.OneLine(row) + "\n")
+		rows = append(rows, cli.Join("  ", cli.OneLine(before), " -> ", cli.OutcomeText(g.After), reason, "\n")...)
 		for _, example := range g.Examples {
-			rows.WriteString("    " + cli.OneLine(example) + "\n")
+			rows = append(rows, cli.Join("    ", cli.OneLine(example), "\n")...)
 		}
 	}
-	fmt.Fprintf(b, "%d of %s %s\n%s", changed, cli.CountText(total, noun), predicate, rows.String())
+	return cli.Join(cli.Verdict(changed == 0).Textf("%d of %s %s", changed, cli.CountText(total, noun), predicate), "\n", rows)
 }

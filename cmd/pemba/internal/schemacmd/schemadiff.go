@@ -170,7 +170,7 @@ func printDiffAndReplay(stdio *cli.IO, reply *pb.DiffSchemaResponse, replay *rep
 	case replay == nil:
 		return printDiff(stdio, reply)
 	case !stdio.JSON:
-		return cmp.Or(printDiff(stdio, reply), cli.PrintText(stdio.Out, "\n"+replay.String()))
+		return cmp.Or(printDiff(stdio, reply), cli.Print(stdio.Out, "\n", replay.text()))
 	}
 	var text bytes.Buffer
 	var fields map[string]any
@@ -188,12 +188,12 @@ func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 		return cli.PrintSparseMessage(stdio.Out, reply)
 	}
 	cli.PrintSchemaWarnings(stdio, reply.GetWarnings())
-	if err := cli.PrintText(stdio.Out, cli.DiffText(reply)); err != nil {
+	if err := cli.Print(stdio.Out, cli.DiffText(reply)); err != nil {
 		return err
 	}
 	for i, o := range reply.GetOrphans() {
 		if i == 0 {
-			fmt.Fprintln(stdio.Out, "\nThe server would refuse this schema, because it does not allow these stored tuples:")
+			cli.Println(stdio.Out, "\n", cli.Bad.Text("The server would refuse this schema"), ", because it does not allow these stored tuples:")
 		}
 		fmt.Fprintf(stdio.Out, "  %s: %s, for example %s\n", o.GetShape(), cli.TuplesText(int(o.GetCount())), strings.Join(o.GetExamples(), ", "))
 		if o.GetProblem() != "" {

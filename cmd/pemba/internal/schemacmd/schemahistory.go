@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -127,12 +126,11 @@ func printSchemaVersions(stdio *cli.IO, versions []schemaVersion) error {
 		}
 		return nil
 	}
-	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "VERSION\tTIME\tAUTHOR\tCHANGES")
+	table := cli.Table{Header: []string{"VERSION", "TIME", "AUTHOR", "CHANGES"}}
 	for _, v := range versions {
-		fmt.Fprintf(w, "%d\t%s\t%s\t%s\n", v.Version, v.Time.Format(time.RFC3339), stdio.Cell(cmp.Or(v.Author, "-")), v.changesCell())
+		table.Add(v.Version, v.Time.Format(time.RFC3339), cmp.Or(v.Author, "-"), v.changesCell())
 	}
-	return w.Flush()
+	return table.Print(stdio.Out)
 }
 
 // changesCell returns the first few changes of v, for a table.

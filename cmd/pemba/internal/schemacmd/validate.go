@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -24,7 +23,7 @@ func NewValidateCommand(stdio *cli.IO) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "validate FILE...",
 		Short: "Check validation files, schemas and tuples, without a server",
-		Long: `Check files without a server. The command prints every line that is wrong, and the exit
+		Long: `Check files without a server. The output ends with every line that is wrong, and the exit
 status is then 1. Warnings are printed to standard error.
 
   validation file  YAML in SpiceDB's format: a schema, tuples (relationships), assertions
@@ -104,23 +103,27 @@ type validator struct {
 	schema *schema.Schema
 }
 
-// validateFiles checks the named files in order and prints the result of each. If any file has a
+// validateFiles checks the named files in order and prints the result of each, with the failures last. If any file has a
 // mistake, it returns an error that sets the exit status to 1.
 func validateFiles(ctx context.Context, stdio *cli.IO, strict strictness, names []string) error {
 	files := &validator{stdio: stdio, strictness: strict}
-	ok := true
+	var failed []validationResult
+	// The failures are also printed if a later file cannot be checked.
+	defer func() { printFailures(stdio, failed) }()
 	for _, name := range names {
 		result, err := files.validate(ctx, name)
 		if err != nil {
 			return err
 		}
 		strict.applyToWarnings(&result)
-		ok = ok && result.OK
+		if !result.OK {
+			failed = append(failed, result)
+		}
 		if err := printValidationResult(stdio, result); err != nil {
 			return err
 		}
 	}
-	if !ok {
+	if len(failed) > 0 {
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	if strict.hasCoverage && files.schemaName == "" {
@@ -129,24 +132,36 @@ func validateFiles(ctx context.Context, stdio *cli.IO, strict strictness, names 
 	return nil
 }
 
+// printValidationResult prints the result of a file, except what printFailures prints.
 func printValidationResult(stdio *cli.IO, result validationResult) error {
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, result)
 	}
 	for _, w := range result.Warnings {
-		fmt.Fprintln(stdio.Err, w)
+		cli.Println(stdio.Err, cli.Caution.Lead(w, ": "))
 	}
 	printProofsAndCoverage(stdio.Out, result)
-	for i, m := range result.Errors {
-		fmt.Fprintln(stdio.Out, m)
-		if len(result.Reasons) > 0 && result.Reasons[i] != "" {
-			fmt.Fprintln(stdio.Out, "  "+strings.ReplaceAll(strings.TrimSpace(result.Reasons[i]), "\n", "\n  "))
-		}
-	}
 	if result.OK {
-		fmt.Fprintf(stdio.Out, "%s: ok (%s)\n", result.File, result.summary)
+		cli.Println(stdio.Out, result.File, ": ", cli.Good.Text("ok"), " (", result.summary, ")")
 	}
 	return nil
+}
+
+// printFailures prints the mistakes of the files that have failed. The output of --json has them already.
+func printFailures(stdio *cli.IO, failed []validationResult) {
+	if stdio.JSON {
+		return
+	}
+	for _, result := range failed {
+		cli.Println(stdio.Out, result.File, ": ", cli.Bad.Text("FAILED"), " (", cli.CountText(len(result.Errors), "failure"), ")")
+		for i, mistake := range result.Errors {
+			reason := ""
+			if len(result.Reasons) > 0 {
+				reason = result.Reasons[i]
+			}
+			cli.PrintMistake(stdio.Out, mistake, reason)
+		}
+	}
 }
 
 // validate checks one file. Mistakes in the file are reported in the result. The error reports other

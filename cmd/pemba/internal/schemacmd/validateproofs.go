@@ -122,12 +122,12 @@ func invariantResults(proofs []validationfile.Proof) (results []invariantResult)
 func printProofsAndCoverage(w io.Writer, result validationResult) {
 	for _, r := range result.Invariants {
 		if !r.proof.Fails() {
-			fmt.Fprintf(w, "%s:%d: %s\n", result.File, r.Line, cli.OneLine(r.proof.String()))
+			cli.Println(w, result.File, ":", r.Line, ": ", cli.OneLine(r.proof.Constraint), ": ", cli.Good.Text(cli.OneLine(r.proof.Outcome())))
 		}
 	}
 	if c := result.Coverage; c != nil {
 		for _, line := range c.Uncovered {
-			fmt.Fprintln(w, line)
+			cli.Println(w, cli.Caution.Lead(line, ": "))
 		}
 		fmt.Fprintf(w, "%s: coverage %g%% (%d of %s)\n", result.File, c.Percent, c.Covered, cli.CountText(c.Operands, "operand"))
 	}

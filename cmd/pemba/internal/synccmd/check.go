@@ -1,8 +1,6 @@
 package synccmd
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
@@ -50,15 +48,15 @@ func printFindings(stdio *cli.IO, found dbsync.Findings) error {
 		return cli.PrintJSON(stdio.Out, map[string]any{"faults": append([]string{}, found.Faults...), "warnings": append([]string{}, found.Warnings...)})
 	}
 	for _, warning := range found.Warnings {
-		fmt.Fprintln(stdio.Err, "warning: "+warning)
+		cli.Warnf(stdio.Err, "%s", warning)
 	}
 	for _, fault := range found.Faults {
-		if _, err := fmt.Fprintln(stdio.Out, cli.OneLine(fault)); err != nil {
+		if err := cli.Println(stdio.Out, cli.Bad.Text(cli.OneLine(fault))); err != nil {
 			return err
 		}
 	}
 	if len(found.Faults) == 0 {
-		fmt.Fprintln(stdio.Err, "the sync has no faults")
+		cli.Println(stdio.Err, cli.Good.Text("the sync has no faults"))
 	}
 	return nil
 }

@@ -1,7 +1,6 @@
 package synccmd
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"fmt"
@@ -130,9 +129,9 @@ type differenceJSON struct {
 // printComparison prints the differences to standard output, and everything else to standard error.
 func printComparison(ctx context.Context, stdio *cli.IO, comparison *dbsync.Comparison) error {
 	for _, warning := range comparison.Warnings {
-		fmt.Fprintln(stdio.Err, "warning: "+warning)
+		cli.Warnf(stdio.Err, "%s", warning)
 	}
-	out := bufio.NewWriter(stdio.Data())
+	out := cli.NewBuffer(stdio.Data())
 	counts := map[dbsync.Kind]int{}
 	for _, d := range comparison.Differences {
 		counts[d.Kind]++
@@ -144,7 +143,7 @@ func printComparison(ctx context.Context, stdio *cli.IO, comparison *dbsync.Comp
 		return err
 	}
 	for _, row := range comparison.BadRows {
-		fmt.Fprintf(stdio.Err, "bad row: %s\n", row)
+		cli.Println(stdio.Err, cli.Bad.Text("bad row:"), " ", row)
 	}
 	summary := fmt.Sprintf("%d missing, %d surplus, %d changed", counts[dbsync.Missing], counts[dbsync.Surplus], counts[dbsync.Changed])
 	if n := len(comparison.BadRows); n > 0 {
@@ -154,10 +153,12 @@ func printComparison(ctx context.Context, stdio *cli.IO, comparison *dbsync.Comp
 	return nil
 }
 
-func printDifference(out *bufio.Writer, d dbsync.Difference, asJSON bool) error {
+// differenceStyles shows what a repair would do: add, remove or change a tuple.
+var differenceStyles = map[dbsync.Kind]cli.Style{dbsync.Missing: cli.Good, dbsync.Surplus: cli.Bad, dbsync.Changed: cli.Caution}
+
+func printDifference(out *cli.Buffer, d dbsync.Difference, asJSON bool) error {
 	if !asJSON {
-		_, err := fmt.Fprintln(out, d)
-		return err
+		return cli.Println(out, differenceStyles[d.Kind].Lead(d.String(), " "))
 	}
 	line := differenceJSON{Kind: d.Kind.String(), TupleJSON: cli.TupleToJSON(d.Tuple)}
 	if d.Kind == dbsync.Changed {

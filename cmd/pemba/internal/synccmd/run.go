@@ -63,7 +63,7 @@ func (r *runCommand) run(ctx context.Context, s *cli.Servers, args []string) err
 		return s.WrapError(err)
 	}
 	if held := len(comparison.Differences) - repair.Len(); held > 0 {
-		fmt.Fprintf(r.env.Err, "warning: only revocations are written until the bad rows are fixed; held back: %s\n", cli.TuplesText(held))
+		cli.Warnf(r.env.Err, "only revocations are written until the bad rows are fixed; held back: %s", cli.TuplesText(held))
 	}
 	cli.WarnOfHazards(r.env.IO, repair.Hazards()...)
 	if repair.Len() > 0 && !r.yes {
