@@ -93,8 +93,12 @@ func TestTerminal_AddsColorToTheSameWordsAndFitsTables(t *testing.T) {
 		if !strings.Contains(colorTags.Replace(got), want) {
 			t.Errorf("pemba %s printed %q, want %q in it", command, colorTags.Replace(got), want)
 		}
-		// Times, tokens and sizes differ between two runs.
-		varying := regexp.MustCompile(`pt1_\S+|[0-9][0-9.]*(.?s\b| .?i?B)?`)
+		if command == "cluster status" {
+			// A lag or a problem may appear between two runs.
+			continue
+		}
+		// Times and tokens differ between two runs.
+		varying := regexp.MustCompile(`pt1_\S+|[0-9][0-9.]*`)
 		_, piped, _ := pemba(stdin, strings.Fields(command)...)
 		if words := colorSequence.ReplaceAllString(got, ""); varying.ReplaceAllString(words, "") != varying.ReplaceAllString(piped, "") {
 			t.Errorf("pemba %s printed %q on a terminal, but %q in a pipe", command, words, piped)
