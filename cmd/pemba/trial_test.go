@@ -116,6 +116,7 @@ func TestTrial_SaysWhatIsWrong(t *testing.T) {
 	store, target := copiedStore(t)
 	questions := tempFile(t, "questions", strings.Repeat("doc:a viewer user:ann\n", 1000))
 	peer := "http://" + store.addr
+	alias := "http://" + strings.Replace(target, "127.0.0.1", "localhost", 1) + "/"
 	failAfter := func(healthy, status int) string {
 		var mu sync.Mutex
 		return proxyTo(t, store.addr, func(w http.ResponseWriter, _ *http.Request) bool {
@@ -138,6 +139,9 @@ func TestTrial_SaysWhatIsWrong(t *testing.T) {
 		"refusing to send the key to openfga.invalid":    {"--questions", questions, "--against", "http://openfga.invalid", "--against-key-file", questions},
 		"no complete copy of 01ARZ3NDEKTSV4RRFFQ69G5FAV": {"--questions", questions, "--against", peer, "--tenant", "01ARZ3NDEKTSV4RRFFQ69G5FAV"},
 		"Unauthorized; check --against-key-file":         {"--questions", questions, "--against", failAfter(0, http.StatusUnauthorized)},
+		"a server with itself":                           {"--questions", questions, "--against", alias},
+		"is also the address of pemba":                   {"--questions", questions, "--against", target},
+		"unwrap the JSON of a log collector":             {"--questions", tempFile(t, "log", `{"log":"{\"raw_request\":{}}"}`+"\n"), "--against", peer},
 		"HTTP 307":                                       {"--questions", questions, "--against", failAfter(0, http.StatusTemporaryRedirect)},
 		"the trial has stopped, because 21 of the last":  {"--questions", questions, "--against", failAfter(5, http.StatusServiceUnavailable), "--rate", "5000"},
 		"is a log of SpiceDB, but":                       {"--questions", "internal/trial/testdata/spicedb.json.log", "--against", peer},

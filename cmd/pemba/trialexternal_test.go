@@ -70,7 +70,7 @@ func startRealOpenFGA(t *testing.T, isJSON bool) *realPeer {
 	format := map[bool]string{true: "json", false: "text"}[isJSON]
 	p.start("OPENFGA_BINARY", "--datastore-uri", "migrate", "run --grpc-addr "+freeport.Addr()+" --http-addr "+strings.TrimPrefix(p.addr, "http://")+
 		" --authn-method preshared --authn-preshared-keys "+peerKey+" --log-format "+format+
-		" --playground-enabled=false --metrics-enabled=false --request-timeout 1m --listObjects-max-results 20")
+		" --playground-enabled=false --metrics-enabled=false --request-timeout 1m --listObjects-deadline 1m --listUsers-deadline 1m --listObjects-max-results 20")
 	p.tenant = ulidPattern.FindString(p.post("/stores", `{"name":"docs"}`))
 	p.url += "/stores/" + p.tenant
 	model := openfgatest.ModelOf(t, "", `type user

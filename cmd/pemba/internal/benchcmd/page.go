@@ -34,5 +34,6 @@ func renderPage(file, name string, data any) error {
 	if err := layout.Execute(&page, data); err != nil {
 		return err
 	}
-	return cli.ReplaceFile(file, page.String())
+	// The template lets direction characters through, with which one ID could look like another.
+	return cli.ReplaceFile(file, cli.Escape(page.String(), "\n\t"))
 }

@@ -5,11 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
+	"net"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,8 +20,10 @@ import (
 	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/trial"
+	"github.com/pemba-authz/pemba/internal/system"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // These are the defaults of a trial. The other server is somebody's production, so they are low.
@@ -136,6 +139,10 @@ func (t *trialRun) connect() (err error) {
 	}
 	t.closers = append(t.closers, func() { t.native.Close() })
 	t.addrs = t.native.Addrs[:1]
+	if slices.ContainsFunc(t.native.Addrs, func(addr string) bool { return isSameServer(addr, o.against) }) {
+		return fmt.Errorf("--against %s is also the address of pemba, so the trial would compare a server with itself; "+
+			"start pemba on another port with --listen, and name that with --addr", o.against)
+	}
 	dial := func(s *cli.Servers) (*grpc.ClientConn, error) {
 		conn, err := failover.Dial(s.Addrs[0], append(slices.Clone(s.Options), grpc.WithUserAgent(trial.UserAgent))...)
 		if err == nil {
@@ -169,6 +176,19 @@ func (t *trialRun) connect() (err error) {
 	peerConn, err := dial(peer)
 	t.servers = [2]trial.Server{trial.Peer: trial.SpiceDB{Conn: peerConn}, trial.Pemba: trial.SpiceDB{Conn: conn, Tenant: t.env.Tenant}}
 	return err
+}
+
+// isSameServer reports whether addr, which is HOST:PORT, has the host and the port of against. pemba and SpiceDB have
+// the same default port.
+func isSameServer(addr, against string) bool {
+	if _, rest, isURL := strings.Cut(against, "://"); isURL {
+		against, _, _ = strings.Cut(rest, "/")
+	}
+	host, port, _ := net.SplitHostPort(addr)
+	otherHost, otherPort, _ := net.SplitHostPort(against)
+	// Two numeric loopback addresses may be those of different servers.
+	isAlias := slices.Contains([]string{host, otherHost}, "localhost") && system.IsLoopback(host) && system.IsLoopback(otherHost)
+	return port == otherPort && (strings.EqualFold(host, otherHost) || isAlias)
 }
 
 // questions returns the questions of --questions or --permission. For OpenFGA, each has a store.
@@ -309,18 +329,27 @@ func (t *trialRun) probe(ctx context.Context, questions []trial.Question) ([]tri
 // run runs the trial until ctx or --duration ends, and completes the report.
 func (t *trialRun) run(ctx context.Context, questions []trial.Question) {
 	o := t.options
-	ctx, cancel := context.WithTimeout(ctx, o.duration)
+	stop, cancel := context.WithTimeout(ctx, o.duration)
 	defer cancel()
 	var progress *cli.Progress
+	acknowledge := sync.OnceFunc(func() {
+		progress.Erase()
+		fmt.Fprintln(t.env.Err, "finishing the report, which may take a minute if answers differ; another Ctrl-C would lose it")
+	})
 	start := time.Now()
-	result := trial.Run(ctx, trial.Config{
+	result := trial.Run(stop, trial.Config{
 		Servers: t.servers, Rate: o.rate, Callers: o.callers[0], Timeout: t.env.Timeout, MaxErrors: o.bound.MaxErrors, Explain: t.explain,
 		OnStep: func(step trial.Step, n int) {
 			progress.Erase()
-			t.announce(t.env.Err, step, n)
+			t.announce(step, n, stop.Err() != nil)
 			progress = t.env.NewProgress("questions")
 		},
-		OnProgress: func(asked int) { progress.Show(int64(asked)) },
+		OnProgress: func(asked int) {
+			if ctx.Err() != nil {
+				acknowledge()
+			}
+			progress.Show(int64(asked))
+		},
 	}, questions)
 	progress.Erase()
 	if o.questions == "" {
@@ -341,29 +370,39 @@ func (t *trialRun) run(ctx context.Context, questions []trial.Question) {
 	r.NotComparable = r.notComparable()
 }
 
-// announce says what the next step does, and how long it takes at least.
-func (t *trialRun) announce(w io.Writer, step trial.Step, n int) {
-	o := t.options
+// announce says what the next step does, and how long it takes at least. Once the trial has been stopped, a step reaches
+// only some of its questions.
+func (t *trialRun) announce(step trial.Step, n int, isStopped bool) {
+	o, w := t.options, t.env.Err
+	amount := count(n)
+	if reach := o.rate * trial.LateWork.Seconds(); isStopped && float64(n) > reach {
+		n = int(reach)
+		amount = count(n) + " of " + amount
+	}
 	needed := time.Duration(float64(n) / o.rate * float64(time.Second)).Round(time.Second)
 	switch step {
 	case trial.Asking:
 		fmt.Fprintf(w, "asking %s and pemba %s, at most %s a second (--rate); this takes about %s, and Ctrl-C ends it with a report\n",
 			t.api, plural(int64(n), "question"), count(o.rate), max(min(needed, o.duration), time.Second))
 	case trial.CheckingEntries:
-		fmt.Fprintf(w, "some lists differ, so the entries in which they do are checked: %s in about %s\n", count(n), max(needed, time.Second))
+		fmt.Fprintf(w, "some lists differ, so the entries in which they do are checked: %s in about %s\n", amount, max(needed, time.Second))
 	case trial.Confirming:
-		fmt.Fprintf(w, "some checks differ, so they are asked %d more times: %s in about %s\n", trial.Tries, count(n), trial.ConfirmTime+trial.Tries*needed)
+		fmt.Fprintf(w, "some checks differ, so they are asked %d more times: %s in about %s\n", trial.Tries, amount, trial.ConfirmTime+trial.Tries*needed)
 	}
+}
+
+// nativeSubject returns the subject of a check for pemba's own API, which unlike OpenFGA's accepts no wildcard.
+func nativeSubject(q trial.Question) tuple.Subject {
+	if q.Subject.IsWildcard() {
+		q.Subject.ID = trial.Anybody
+	}
+	return q.Subject
 }
 
 // explain returns pemba's reason for its answer to a check, or says why there is none.
 func (t *trialRun) explain(ctx context.Context, q trial.Question) string {
-	if q.Subject.IsWildcard() {
-		// OpenFGA's API accepts a wildcard as the subject, but pemba's own does not.
-		q.Subject.ID = trial.Anybody
-	}
 	reply, err := pb.NewPermissionServiceClient(t.native).Explain(ctx, &pb.ExplainRequest{Model: q.Model, Check: &pb.CheckRequest{
-		Tenant: q.Tenant, Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(q.Subject),
+		Tenant: q.Tenant, Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(nativeSubject(q)),
 		ContextJson: q.Context, ContextualTuples: tuplepb.Tuples(q.Contextual), Consistency: cli.Latest(),
 	}})
 	if err != nil {

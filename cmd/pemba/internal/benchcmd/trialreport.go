@@ -48,10 +48,11 @@ func (r *trialReport) nameOf(side trial.Side) string {
 func (r *trialReport) status() error {
 	switch {
 	case r.Abort != nil:
-		return &cli.HintError{
-			Err:  fmt.Errorf("the trial has stopped, because %s", r.abortText()),
-			Hint: "if that server is healthy, and the errors are expected, raise --max-errors or --timeout",
+		hint := "if that server is healthy, and the errors are expected, raise --max-errors or --timeout"
+		if r.Abort.Side == trial.Pemba {
+			hint = `make sure that "pemba migrate" has copied the data; ` + hint
 		}
+		return &cli.HintError{Err: fmt.Errorf("the trial has stopped, because %s", r.abortText()), Hint: hint}
 	case r.Different > 0:
 		return cli.ExitStatus(cli.ExitNo)
 	case r.Timed == 0 || r.Unverified > 0 || r.OnlyPembaFailed > 0:
@@ -107,7 +108,7 @@ func (r *trialReport) Cautions() (all []string) {
 	}
 	if r.Unverified > 0 {
 		all = append(all, "Unverified answers have differed, but the trial ended before it knew whether they really do. "+
-			"Give it more time or a higher --rate, or leave out long lists with --op check.")
+			"Unless errors were the cause, let it run to its end, raise --rate, or leave out long lists with --op check.")
 	}
 	return all
 }
@@ -222,7 +223,7 @@ func (r *trialReport) Failures() (all []string) {
 
 // WhyCommand returns the command that explains a difference in more detail.
 func (r *trialReport) WhyCommand(d trial.Difference) string {
-	words := []string{"pemba", "why", d.Check.Object.String(), d.Check.Permission, d.Check.Subject.String()}
+	words := []string{"pemba", "why", d.Check.Object.String(), d.Check.Permission, nativeSubject(d.Check).String()}
 	if d.Tenant != "" {
 		words = append(words, "--tenant", d.Tenant)
 	}
@@ -231,6 +232,9 @@ func (r *trialReport) WhyCommand(d trial.Difference) string {
 	}
 	for _, t := range d.Contextual {
 		words = append(words, "--contextual", t)
+	}
+	if r.PembaAddr != cli.DefaultAddr {
+		words = append(words, "--addr", r.PembaAddr)
 	}
 	for i := range words {
 		words[i] = cli.ShellWord(words[i])
@@ -244,11 +248,11 @@ func (r *trialReport) Origin(d trial.Difference) string {
 	if d.List != "" {
 		parts = append(parts, fmt.Sprintf("This is an entry of %q.", d.List))
 	}
-	if d.Check.Subject.ID == trial.Anybody {
+	if nativeSubject(d.Check).ID == trial.Anybody {
 		parts = append(parts, "The subject stands for everybody whom no tuple names.")
 	}
 	if d.Model != "" {
-		parts = append(parts, "The request names the model "+d.Model+".")
+		parts = append(parts, "The request and the explanation use the model "+d.Model+". The command always uses the newest model.")
 	}
 	return strings.Join(parts, " ")
 }
@@ -280,13 +284,14 @@ func (r *trialReport) printText(w io.Writer) error {
 		_ = t.print(out)
 	}
 	if len(r.Differences) > 0 {
-		_ = cli.Println(out, "\n", cli.Heading.Text("Differences"))
+		_ = cli.Println(out, "\n", cli.Heading.Textf("Differences (%s)", plural(int64(len(r.Differences)), "check")))
 	}
 	for i, d := range r.Differences {
 		if i > 0 {
 			fmt.Fprintln(out)
 		}
-		_ = cli.Println(out, cli.Bad.Text("different:"), " ", cli.Escape(d.Question, ""), " is ", decisionText(d.Peer), " by ", r.API, " and ", decisionText(d.Pemba), " by pemba")
+		_ = cli.Println(out, cli.Bad.Text("different:"), " ", cli.Escape(d.Question, ""), " is ",
+			decisionText(d.Peer), " by ", r.API, " and ", decisionText(d.Pemba), " by pemba")
 		details := cli.Escape(r.Origin(d), "") + "\n" + d.Explanation + "\n$ " + cli.Escape(r.WhyCommand(d), "")
 		fmt.Fprintln(out, "  "+strings.ReplaceAll(strings.TrimLeft(details, "\n"), "\n", "\n  "))
 	}
@@ -321,7 +326,7 @@ func (r *trialReport) Chart() figure {
 	bars := chart.Bars{
 		Title: "How long did an answer take?", Names: []string{"pemba", string(r.API)}, Axis: linear("milliseconds"),
 		Groups: []chart.Group{group("p50", r.Pemba.P50, r.Peer.P50), group("p99", r.Pemba.P99, r.Peer.P99)},
-		Format: func(ms float64) string { return timeText(1000 * ms) },
+		Format: func(ms float64) string { return timeText(1000 * ms) }, IsNarrow: true,
 	}
 	return newFigure(bars.SVG(), "Shorter is better. Both servers got the same questions from the same client, one right after the other.")
 }

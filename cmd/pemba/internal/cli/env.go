@@ -8,6 +8,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// DefaultAddr is the default of --addr.
+const DefaultAddr = "127.0.0.1:50051"
+
 // An Env is passed to every command that talks to servers. It holds the standard streams and the
 // flags that these commands share. The fields for flags are set only once the command runs.
 type Env struct {
@@ -46,7 +49,7 @@ func (env *Env) AddClientFlags(cmd *cobra.Command) *cobra.Command {
 // AddConnectionFlags adds --addr, --timeout and --json.
 func (env *Env) AddConnectionFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&env.Addrs, "addr", "127.0.0.1:50051", "addresses of servers, `HOST:PORT[,HOST:PORT...]`; the client fails over between them")
+	f.StringVar(&env.Addrs, "addr", DefaultAddr, "addresses of servers, `HOST:PORT[,HOST:PORT...]`; the client fails over between them")
 	f.BoolVar(&env.JSON, "json", false, "print JSON")
 	f.DurationVar(&env.Timeout, "timeout", 10*time.Second, "timeout of a request, or of the next part of a streamed response")
 	MarkConnectionFlags(cmd, "addr", "timeout")

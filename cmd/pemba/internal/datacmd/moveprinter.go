@@ -26,7 +26,7 @@ func (p *movePrinter) Copied(tenant string, tuples uint64, isStore bool) {
 }
 
 func (p *movePrinter) Following() {
-	fmt.Fprintln(p.stdio.Err, "following the source; stop all writes to it, then interrupt this command once")
+	fmt.Fprintln(p.stdio.Err, "following the source, which may keep taking writes; when you want to switch, stop the writes, and interrupt this command once")
 }
 
 func (p *movePrinter) Comparing() {

@@ -46,7 +46,7 @@ func (s skip) Error() string { return string(s) }
 
 const (
 	skipOtherMethod skip = "requests that are neither checks nor lists"
-	skipUnreadable  skip = "requests that cannot be read, perhaps because their lines were cut"
+	skipUnreadable  skip = "requests that cannot be read, perhaps because their lines were cut or wrapped"
 )
 
 // A logFormat is the request log of one kind of peer.
@@ -111,7 +111,8 @@ func Read(r io.Reader, name string, api API) (*File, error) {
 		return logged, nil
 	case malformed != nil && len(plain.Questions) == 0:
 		format := logFormats[slices.IndexFunc(logFormats, func(f logFormat) bool { return f.api == api })]
-		return nil, fmt.Errorf("%s has no requests of %s (%s), and is no list of questions (%w)", name, api, format.advice, malformed)
+		return nil, fmt.Errorf("%s has no requests of %s, and is no list of questions (%w); "+
+			"decompress the log if necessary, and unwrap the JSON of a log collector, for example with jq -r .log; %s", name, api, malformed, format.advice)
 	case malformed != nil:
 		return nil, malformed
 	}

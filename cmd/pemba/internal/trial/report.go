@@ -56,7 +56,7 @@ type Figures struct {
 	// Failed counts the questions for which a server has returned an error, or no answer in time.
 	Failed int `json:"failed"`
 
-	// Unverified counts the answers that have differed, and that the trial could not verify before it ended.
+	// Unverified counts the answers that have differed, and that the trial could not verify, because it has ended or the tries have failed.
 	Unverified int `json:"unverified"`
 
 	// Timed counts the questions that both servers have answered. The latencies are those of these questions.

@@ -59,8 +59,8 @@ const (
 	// maxListSuspects limits the differing entries that are kept of all lists together.
 	maxListSuspects = 1_000_000
 
-	// lateWork limits each pass over the suspects once the trial has been told to stop.
-	lateWork = 10 * time.Second
+	// LateWork limits each pass over the suspects once the trial has been told to stop.
+	LateWork = 10 * time.Second
 
 	// timerSlack is how late a timer may fire without lowering the rate.
 	timerSlack = 5 * time.Millisecond
@@ -269,7 +269,7 @@ func (r *run) checkEntries() {
 	}
 	slices.SortStableFunc(entries, func(a, b *suspect) int { return cmp.Compare(a.siblings, b.siblings) })
 	r.OnStep(CheckingEntries, len(entries))
-	r.each(len(entries), true, lateWork, func(i int) {
+	r.each(len(entries), true, LateWork, func(i int) {
 		answers, replies, ok := r.askBoth(&entries[i].check, Peer)
 		switch {
 		case ok && isAnswered(replies):

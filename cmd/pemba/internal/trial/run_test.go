@@ -136,7 +136,15 @@ func TestRun_ReportsOnlyDifferencesThatLast(t *testing.T) {
 		requests := 0
 		down := failing(Broken, func(int) bool { requests++; return requests > 1 })
 		expect(t, runWith(t.Context(), down, allowing(100, func(int, Question) bool { return false }), checks(1)),
-			"0 equal, 0 different, 0 changing, 1 failed, 0 unverified")
+			"0 equal, 0 different, 0 changing, 0 failed, 1 unverified")
+	})
+	bubble(t, "pemba hangs between the tries", func(t *testing.T) {
+		start := time.Now()
+		hanging := failing(TimedOut, func(int) bool { return time.Since(start) > 8*time.Second })
+		r := runWith(t.Context(), allowing(100, func(int, Question) bool { return true }), hanging, checks(100))
+		if took := time.Since(start); r.Abort == nil || r.Abort.Side != Pemba || r.Unverified != 50 || took > time.Minute {
+			t.Errorf("got %+v and the abort %+v after %s", r.Figures, r.Abort, took)
+		}
 	})
 }
 

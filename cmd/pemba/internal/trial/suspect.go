@@ -1,6 +1,7 @@
 package trial
 
 import (
+	"context"
 	"slices"
 	"time"
 )
@@ -31,7 +32,7 @@ const (
 	// failed means that a server has returned an error, or no answer in time.
 	failed
 
-	// unverified means that the answers may differ, and that the trial has not decided yet.
+	// unverified means that the answers may differ, and that the trial could not decide.
 	unverified
 
 	different
@@ -89,13 +90,8 @@ func (r *run) confirm() {
 		if try > 0 {
 			open = r.watch(open, ConfirmTime/(Tries-1))
 		}
-		reached := r.each(len(open), true, lateWork, func(i int) { r.tryAgain(open[i]) })
+		reached := r.each(len(open), true, LateWork, func(i int) { r.tryAgain(open[i]) })
 		open = slices.DeleteFunc(open[:reached], (*suspect).isSettled)
-	}
-	if r.ctx.Err() == nil {
-		for _, s := range open {
-			s.outcome = failed
-		}
 	}
 }
 
@@ -117,11 +113,14 @@ func (r *run) tryAgain(s *suspect) {
 // The tries alone would not be enough. If a tuple is written and deleted several times a second, one of about a
 // hundred questions about it differs in the same way four times, by chance.
 func (r *run) watch(open []*suspect, d time.Duration) []*suspect {
-	for waited := time.Duration(0); waited < d && len(open) > 0; waited += watchInterval {
+	// Without this limit, a pemba that hangs would cost a timeout for each suspect at each look.
+	ctx, cancel := context.WithTimeout(r.ctx, d+LateWork)
+	defer cancel()
+	for waited := time.Duration(0); waited < d && len(open) > 0 && ctx.Err() == nil; waited += watchInterval {
 		r.pause(watchInterval)
-		r.each(len(open), false, lateWork, func(i int) {
+		r.each(len(open), false, LateWork, func(i int) {
 			// The next try counts a failure of pemba.
-			if answer, failure := Ask(r.ctx, r.Servers[Pemba], open[i].check, r.Timeout); failure == nil && answer.Decision != open[i].decisions[Pemba] {
+			if answer, failure := Ask(ctx, r.Servers[Pemba], open[i].check, r.Timeout); failure == nil && answer.Decision != open[i].decisions[Pemba] {
 				open[i].outcome = changing
 			}
 		})
