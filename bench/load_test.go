@@ -192,7 +192,7 @@ func TestLoad_NoticesAStreamThatLosesRequests(t *testing.T) {
 		"not in flight": func(s stream) error {
 			for {
 				r, err := s.Recv()
-				if errors.Is(err, io.EOF) {
+				if err != nil {
 					return nil
 				}
 				for range 2 {
