@@ -28,15 +28,33 @@ func TestTests_DoNotSleep(t *testing.T) {
 	}
 }
 
-// unwanted lists text that must not be committed because it is specific to one machine or only
-// temporary. The patterns are written so that this file does not match them.
-var unwanted = []struct {
+// A textRule describes text that consists of one of several words between two regular expressions.
+type textRule struct {
 	what    string
+	words   []string
 	pattern *regexp.Regexp
-}{
-	{"a marker of unfinished work", regexp.MustCompile(`\b(TO` + `DO|FIX` + `ME|XX` + `X|HA` + `CK)\b`)},
-	{"a path of one machine", regexp.MustCompile(`(^|["'\x60 =(])/(ro` + `ot|ho` + `me|wo` + `rk|Us` + `ers)/`)},
-	{"a registry's host", regexp.MustCompile(`(proxy|sum)\.go` + `lang\.org|go` + `proxy\.|arti` + `factory|\bregi` + `stry\.\w+\.`)},
+}
+
+func newTextRule(what, before, after string, words ...string) textRule {
+	var quoted []string
+	for _, word := range words {
+		quoted = append(quoted, regexp.QuoteMeta(word))
+	}
+	return textRule{what, words, regexp.MustCompile(before + "(" + strings.Join(quoted, "|") + ")" + after)}
+}
+
+// matches looks for the words first, because matching the pattern against every line of the repository takes seconds.
+func (r textRule) matches(line string) bool {
+	return slices.ContainsFunc(r.words, func(word string) bool { return strings.Contains(line, word) }) && r.pattern.MatchString(line)
+}
+
+// unwanted lists text that must not be committed because it is specific to one machine or only
+// temporary. The words are written so that this file does not match them.
+var unwanted = []textRule{
+	newTextRule("a marker of unfinished work", `\b`, `\b`, "TO"+"DO", "FIX"+"ME", "XX"+"X", "HA"+"CK"),
+	newTextRule("a path of one machine", `(^|["'\x60 =(])`, "", "/ro"+"ot/", "/ho"+"me/", "/wo"+"rk/", "/Us"+"ers/"),
+	newTextRule("a registry's host", "", "", "proxy.go"+"lang.org", "sum.go"+"lang.org", "go"+"proxy.", "arti"+"factory"),
+	newTextRule("a registry's host", `\b`, `\w+\.`, "regi"+"stry."),
 }
 
 // texts lists the extensions of the text files that these tests check.
@@ -51,7 +69,7 @@ func TestText_HoldsNothingOfOneMachine(t *testing.T) {
 		}
 		for i, line := range strings.Split(read(t, file), "\n") {
 			for _, u := range unwanted {
-				if u.pattern.MatchString(line) {
+				if u.matches(line) {
 					t.Errorf("%s:%d: %s: %s", file, i+1, u.what, strings.TrimSpace(line))
 				}
 			}
