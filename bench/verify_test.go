@@ -14,6 +14,9 @@ import (
 
 // Omitting unreachable tuples changes no answer.
 func TestReference_AgreesWithTheWholeWorld(t *testing.T) {
+	if testing.Short() {
+		t.Skip("solves a whole population for each question")
+	}
 	p := population(t, MinTuples, 3)
 	r, err := p.reference(0)
 	if err != nil {

@@ -106,6 +106,9 @@ func TestBootstrap_WaitsForEveryAddress(t *testing.T) {
 
 // Info must stay consistent while the node promises and withdraws plans concurrently.
 func TestInfo_WhilePlansChange(t *testing.T) {
+	if testing.Short() {
+		t.Skip("changes the plan 60,000 times")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		cfg := l.config("n1", "n2", "n3")

@@ -184,6 +184,9 @@ func TestClock_StepBackOfAllRevivesNothingUntilAReset(t *testing.T) {
 
 // NTP repairs a clock that is behind by running it faster. On Linux, that also speeds up the monotonic clock.
 func TestClock_SlewedClockMovesNoTimeAhead(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes of three nodes")
+	}
 	const behind, rate = 16 * time.Second, 12
 	labTest(t, func(t *testing.T, l *lab) {
 		gained := map[string]*atomic.Int64{}

@@ -309,6 +309,9 @@ func TestTransfer_WorksFromAnyNode(t *testing.T) {
 }
 
 func TestReconcile_RemovesTheDeadButKeepsThreeVoters(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes of a cluster")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		change := func(c Config) Config {

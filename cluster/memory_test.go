@@ -124,6 +124,9 @@ func TestMemory_WhoseMemoryCounts(t *testing.T) {
 
 // History retention shrinks as a voter fills up, before writes are refused.
 func TestMemory_ShortensTheHistory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates hours")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		used := memories{}
 		n, _ := gated(t, used.limited)

@@ -107,6 +107,9 @@ func TestPropose_ConcurrentWritersShareEntries(t *testing.T) {
 // The deletions of one revision must be limited even if the commands are small. A small command can
 // delete many tuples, or tuples with large contexts.
 func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 40 MB of contexts")
+	}
 	const rows, tuples = 12, 20 // a row has 1.2 MB
 	context := fmt.Sprintf(`{"a":%q}`, strings.Repeat("x", 60_000))
 	for _, op := range []store.Op{store.OpReplace, store.OpDelete, store.OpTouch} {

@@ -12,6 +12,9 @@ import (
 // A node without enough memory for the old data and a snapshot drops the old
 // data first, and serves nothing until the snapshot is loaded.
 func TestInstall_WithoutMemoryForBoth(t *testing.T) {
+	if testing.Short() {
+		t.Skip("fills a cluster with thousands of writes")
+	}
 	labTest(t, func(t *testing.T, l *lab) {
 		var late atomic.Pointer[Node]
 		var dropped atomic.Bool
@@ -52,6 +55,9 @@ func TestInstall_WithoutMemoryForBoth(t *testing.T) {
 // A nonvoter with too little memory ends, whether it joins, runs or restarts,
 // and the cluster still accepts writes. A voter starts however full it is.
 func TestNonvoter_TooSmallStops(t *testing.T) {
+	if testing.Short() {
+		t.Skip("fills a cluster with thousands of writes")
+	}
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}
 		ids := l.startThree(t, func(c *Config) {
@@ -108,6 +114,9 @@ func TestNonvoter_TooSmallStops(t *testing.T) {
 // deleted, although no node has memory to copy the rest. Two of three voters
 // stay ready.
 func TestReload_MakesRoomAfterDeletions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes of three nodes")
+	}
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, func(c *Config) {
 			id := c.NodeID

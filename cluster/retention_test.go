@@ -31,6 +31,9 @@ func TestRetention_FollowsTheWindow(t *testing.T) {
 }
 
 func TestRetention_IdleClusterStopsWriting(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates more than a day")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		n, g := gated(t, nil)
 		propose(t, n, write(1))

@@ -343,6 +343,9 @@ func TestSlowDisk_FollowersReplaceALostLeaderWhileTheyWrite(t *testing.T) {
 
 // A write of bbolt has two syncs, so syncs of 300 ms make it take 600 ms.
 func TestSlowDisk_LeaderIsElectedAlthoughTheDisksAreSlow(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates several clusters with slow disks")
+	}
 	for _, latency := range []time.Duration{600 * time.Millisecond, 1400 * time.Millisecond} {
 		for _, size := range []int{3, 5} {
 			for _, hasFastDisk := range []bool{false, true} {
@@ -372,6 +375,9 @@ func TestSlowDisk_LeaderIsElectedAlthoughTheDisksAreSlow(t *testing.T) {
 }
 
 func TestSlowDisk_ReadsContinueWhileAMajorityHangs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes of a cluster")
+	}
 	for _, leaderHangs := range []bool{true, false} {
 		slowClusterTest(t, 3, func(t *testing.T, c *slowCluster) {
 			leader := c.nodes[c.leader]

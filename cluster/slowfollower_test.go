@@ -13,6 +13,9 @@ import (
 // snapshot: the leader keeps the log behind that snapshot, unless its disk
 // fills up.
 func TestSlowFollower_GetsTheLogBehindItsSnapshot(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes of writes")
+	}
 	labTest(t, func(t *testing.T, l *lab) {
 		var free, sent atomic.Int32
 		free.Store(100)

@@ -32,6 +32,9 @@ func nodesOf(t *Tree) int {
 }
 
 func TestExpand_MoreNodesAreAnError(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 210,000 tuples")
+	}
 	sequential(t)
 	w := wideWorld(t, wide)
 	ctx := context.Background()

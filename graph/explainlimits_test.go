@@ -57,6 +57,9 @@ func textOf(e *Explanation) string {
 }
 
 func TestExplain_WideRowsAreCut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 210,000 tuples")
+	}
 	sequential(t)
 	w := wideWorld(t, wide)
 	for _, test := range []struct{ question, has string }{
@@ -216,11 +219,14 @@ func TestExplain_FewerReadsLeaveReasonsOut(t *testing.T) {
 	const mixed = "permission mixed = (approved + folder->view) - (banned + folder->view)\n\t"
 	w := newWorld(t, strings.Replace(forwardOnly, "permission never", mixed+"permission never", 1),
 		b.String()+"group:g3#member@user:ann\ndoc:a#viewer@user:bob\nfolder:f3#owner@user:ann\ndoc:a#approved@user:bob")
-	left := 0
+	left, stride := 0, 7
+	if testing.Short() {
+		stride = 37
+	}
 	for _, text := range []string{"doc:a#see@user:ann", "doc:a#see@user:bob", "doc:a#see@user:eve", "doc:a#mixed@user:ann", "doc:a#mixed@user:bob"} {
 		full := map[string]Outcome{}
 		w.explain(text).Root.outcomes("", full)
-		for reads := 1; reads < 3000; reads += 7 {
+		for reads := 1; reads < 3000; reads += stride {
 			q := w.question(text)
 			q.Limits.Reads = reads
 			a, err := w.ask(q)

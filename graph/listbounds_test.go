@@ -217,6 +217,9 @@ func TestList_DecisionsCountAgainstTheList(t *testing.T) {
 }
 
 func TestList_StopsWhenTheCallerHasEnough(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds lists of 100,000 results")
+	}
 	sequential(t)
 	w := listWorld(t)
 	for i, l := range longLists {
@@ -229,6 +232,9 @@ func TestList_StopsWhenTheCallerHasEnough(t *testing.T) {
 
 // A list of more than 65,536 results yields each ID once, and does not allocate for each result.
 func TestList_ManyResults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds lists of 100,000 results")
+	}
 	sequential(t)
 	w := listWorld(t)
 	for i, l := range longLists {
@@ -253,6 +259,9 @@ func TestList_ManyResults(t *testing.T) {
 
 // TestList_PagesOfManyResults continues a long list in the middle.
 func TestList_PagesOfManyResults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds lists of 100,000 results")
+	}
 	sequential(t)
 	w := listWorld(t)
 	for _, permission := range []string{"viewer", "see"} {

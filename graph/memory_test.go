@@ -63,6 +63,9 @@ func useFully(g *Graph) {
 
 // Estimate must be an upper bound that is known in advance, and Size must be close to the truth.
 func TestEstimate_BoundsTheHeap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles large schemas in a process of its own")
+	}
 	if !allocations.IsInOwnProcess(t) {
 		return
 	}

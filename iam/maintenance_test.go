@@ -61,6 +61,9 @@ func TestMaintenance_KeepsPendingOperations(t *testing.T) {
 }
 
 func TestMaintenance_DeletesMoreThanOneCommandHolds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("commits hundreds of operations, one at a time")
+	}
 	s := newTestIAM(t)
 	var ids []string
 	for i := range 2*maxExpired + 10 {

@@ -80,6 +80,9 @@ func TestOperations_TakeLimitedMemory(t *testing.T) {
 
 // At the usual limit, one command deletes hundreds of operations.
 func TestOperations_AreDeletedWithTheirTuples(t *testing.T) {
+	if testing.Short() {
+		t.Skip("commits hundreds of operations, one at a time")
+	}
 	s := newTestIAM(t)
 	who := s.newAccount("who", s.folder())
 	for i := range 2 * cascadeRecords {

@@ -453,7 +453,7 @@ func (l *randomWorld) askSmallestRoles() {
 func TestProperty_AccessIsThatOfTheOracle(t *testing.T) {
 	worlds, rounds := uint64(4), 30
 	if testing.Short() {
-		worlds, rounds = 2, 15
+		worlds, rounds = 1, 15
 	}
 	for seed := range worlds {
 		l := newLand(t, seed)

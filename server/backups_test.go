@@ -109,6 +109,9 @@ func archives(t *testing.T, dir string) []string {
 }
 
 func TestBackups_RunOnOneNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes of a cluster")
+	}
 	dir := t.TempDir()
 	foreign := filepath.Join(dir, "pemba-another-19700101T000000Z-00000000000000000001.backup")
 	if err := os.WriteFile(foreign, nil, 0o600); err != nil {
@@ -189,6 +192,9 @@ func TestBackups_OfOthersSurviveAStart(t *testing.T) {
 
 // A backup that fails is repeated, by another node.
 func TestBackups_FailuresAreKnownAndRepeated(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes of a cluster")
+	}
 	dir := filepath.Join(t.TempDir(), "missing")
 	inBackedUpCluster(t, BackupConfig{To: dir, Every: 24 * time.Hour, Keep: 2}, func(t *testing.T, w *backedUp) {
 		w.eventually("the failure is known", func() bool { return w.state("n2").Outcome == backup.Failed })

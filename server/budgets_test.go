@@ -49,6 +49,9 @@ func TestBudgets_AddUpToTheMemoryLimit(t *testing.T) {
 
 // The key is limited to its tenant, which gives it the smallest share.
 func TestBudgets_OfTheSmallestNodeAdmitFullRequests(t *testing.T) {
+	if testing.Short() {
+		t.Skip("sends the largest requests in three ways")
+	}
 	n := &workNode{conformanceNode: openConformance(t, defaultLimits, func(c *Config) { c.MemoryLimit = minBudgetedMemory }), names: strings.NewReplacer()}
 	n.createTenant("shop")
 	key := n.keys.of[shopKeys[0]]

@@ -148,6 +148,9 @@ func TestAcyclic_FollowsALimitedNumberOfTuples(t *testing.T) {
 }
 
 func TestAcyclic_LimitsTheObjectsAboveOneWrite(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 150 of the longest chains")
+	}
 	for _, c := range []struct {
 		name                       string
 		relations, chains, updates int

@@ -147,6 +147,9 @@ func hostileCommands(t testing.TB, now uint64) map[string]Command {
 }
 
 func TestApply_StepsAreBoundedOnHostileData(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds large stores")
+	}
 	original := hostileStore(t)
 	for origin, s := range map[string]*Store{"written": original, "restored": restored(t, original)} {
 		commands := hostileCommands(t, 1000)
@@ -180,6 +183,9 @@ func TestHorizon_VisitsOnlyTenantsWithHistory(t *testing.T) {
 }
 
 func TestHorizon_LeavesMostCompactionsToTheBackground(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compacts many times")
+	}
 	s := ready(t)
 	const tenants, tuples = 8, 100
 	context := strings.Repeat("x", tuple.MaxContextLen/2)
@@ -357,6 +363,9 @@ func FuzzApplySteps(f *testing.F) {
 
 // Objects that grow in turn must not make each other's rows, and their whole page, be copied again and again.
 func TestApply_CopiesPagesInProportionToTheirGrowth(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds large stores")
+	}
 	for name, text := range map[string]func(i int) string{
 		"many rows": func(i int) string { return fmt.Sprintf("doc:%d#r%d@user:%d", i%8, i/8, i%8) },
 		"long rows": func(i int) string { return fmt.Sprintf("doc:%d#viewer@user:%d", i%16, i/16) },

@@ -147,7 +147,7 @@ func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 		}
 		t.Run(strings.ReplaceAll(strings.TrimPrefix(page, "../../docs/"), "/", "-"), func(t *testing.T) {
 			isModel := strings.Contains(page, "/model/")
-			if testing.Short() && (isModel || len(commands) > 10 || runsProgram(commands, "pemba bench")) {
+			if testing.Short() && (isModel || len(commands) > 5 || runsProgram(commands, "pemba bench")) {
 				t.Skip("starts many processes, or runs a benchmark")
 			}
 			if slices.Contains(clientPages, page) {

@@ -22,6 +22,9 @@ const (
 )
 
 func TestEveryCommand_EscapesItsErrors(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs every command")
+	}
 	var visit func(*cobra.Command)
 	visit = func(cmd *cobra.Command) {
 		args := append(strings.Fields(cmd.CommandPath())[1:], "--x"+hostileText)

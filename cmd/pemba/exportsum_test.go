@@ -20,6 +20,9 @@ func wholeExport(tuples string) string {
 // TestImport_RefusesAnExportThatIsTruncated cuts an export at every byte. Importing the rest must write
 // nothing, not even its complete lines, because a missing line may be one that takes access away.
 func TestImport_RefusesAnExportThatIsTruncated(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs a command for each byte of an export")
+	}
 	tuples := "doc:a#viewer@user:bobby\ndoc:a#banned@user:bob\n"
 	all := wholeExport(tuples)
 	s := newImporter()

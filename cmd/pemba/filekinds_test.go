@@ -70,6 +70,9 @@ func openSampleNode(t *testing.T, load string) (*server.Server, error) {
 }
 
 func TestFiles_EveryCommandReadsEveryKind(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs every command on every kind of file")
+	}
 	useSampleFiles(t)
 	node, err := openSampleNode(t, "")
 	if err != nil {

@@ -38,7 +38,7 @@ const unsetValue = "(unset)"
 
 // shortScripts are the scripts of a short run. Each command of a script starts a process, so all
 // scripts together take minutes.
-var shortScripts = []string{"completion.txt", "format.txt", "iamroles.txt", "quickstart.txt", "validate.txt", "why.txt"}
+var shortScripts = []string{"completion.txt", "quickstart.txt", "validate.txt"}
 
 // TestScripts runs the scripts in testdata/script, which also serve as examples of every command. In
 // addition to testscript's own commands, they can use these:

@@ -37,6 +37,9 @@ func aboveSubjects(t tuple.Tuple, i int) tuple.Tuple {
 
 // Tuples that concern only one end of a check do not make it more expensive, whatever the operators are.
 func TestGrowth_ReadsFollowTheCheaperEnd(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds worlds of 100,000 tuples")
+	}
 	const few, many = 10_000, 100_000
 	for name, grow := range map[string]growth{"below the object": belowObjects, "of the subject": aboveSubjects} {
 		t.Run(name, func(t *testing.T) {

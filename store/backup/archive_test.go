@@ -123,6 +123,9 @@ func TestArchive_EncryptedNeedsAnIdentity(t *testing.T) {
 
 // Open refuses an archive with any flipped bit, any truncation or any appended data.
 func TestArchive_RefusesEveryChange(t *testing.T) {
+	if testing.Short() {
+		t.Skip("reads an archive four times for each of its bytes")
+	}
 	id := identity(t)
 	for name, data := range map[string][]byte{"plain": archived(t), "encrypted": archived(t, id.Recipient())} {
 		t.Run(name, func(t *testing.T) {

@@ -103,6 +103,9 @@ func TestBucket_HoldsArchives(t *testing.T) {
 // An upload whose source fails leaves no object behind, even if the error is io.ErrUnexpectedEOF,
 // which the S3 library takes for the end of the data.
 func TestBucket_FailedSourceLeavesNoObject(t *testing.T) {
+	if testing.Short() {
+		t.Skip("uploads an archive of several parts")
+	}
 	b, _ := s3(t, nil)
 	data := long(t)
 	for _, cause := range []error{errors.New("broken"), io.ErrUnexpectedEOF} {
@@ -124,6 +127,9 @@ func TestBucket_FailedSourceLeavesNoObject(t *testing.T) {
 }
 
 func TestBucket_FailingServer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("uploads an archive of several parts")
+	}
 	fails := func(w http.ResponseWriter, r *http.Request) bool {
 		if r.URL.Query().Get("partNumber") != "2" {
 			return false
@@ -177,6 +183,9 @@ func TestBucket_HangingServer(t *testing.T) {
 
 // Save notices if the server confirms an upload but stores only part of it.
 func TestBucket_ServerLosesTheLastPart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("uploads an archive of several parts")
+	}
 	b, _ := s3(t, func(_ http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodPost && r.URL.Query().Has("uploadId") {
 			body, err := io.ReadAll(r.Body)

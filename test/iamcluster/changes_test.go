@@ -81,6 +81,9 @@ var resumers = map[string]func(t *testing.T, m *member, store string, c *consume
 // The consumers pause while the horizon passes their tokens, one node misses the writes and installs a snapshot,
 // and the leader stops. Then they resume on each remaining node.
 func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a cluster through many changes")
+	}
 	dir := t.TempDir()
 	configure := func(c *cluster.Config) {
 		c.AuditDir, c.HistoryRetention, c.TrailingBytes = filepath.Join(dir, c.NodeID), 10*time.Second, 1

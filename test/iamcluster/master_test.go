@@ -24,6 +24,9 @@ func (w *fixture) restart(id string, c iam.Config) *member {
 // The master key is replaced on one node after another. At every step, every node
 // issues tokens that all nodes accept.
 func TestMasterKey_IsReplacedNodeByNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a cluster through many changes")
+	}
 	withCluster(t, func(t *testing.T, w *fixture) {
 		next := credential.NewMasterKey()
 		early := w.newAccount(w.nodes["n1"], "robot")
@@ -70,6 +73,9 @@ func TestMasterKey_IsReplacedNodeByNode(t *testing.T) {
 // The master key can also be replaced in two rounds, of which the first gives both keys to all
 // nodes. It is then safe to rotate the signing key or to restart a node between the rounds.
 func TestMasterKey_IsReplacedInTwoRounds(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a cluster through many changes")
+	}
 	withCluster(t, func(t *testing.T, w *fixture) {
 		next := credential.NewMasterKey()
 		prepared := iam.Config{Master: w.master, Old: next}

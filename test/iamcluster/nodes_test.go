@@ -200,6 +200,9 @@ func TestChange_IsInTheListsOfOtherNodes(t *testing.T) {
 
 // Acknowledged changes survive the loss of the leader.
 func TestLeader_LostAmongChanges(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates a cluster through many changes")
+	}
 	withCluster(t, func(t *testing.T, w *fixture) {
 		call := w.owner(w.nodes["n1"])
 		var mu sync.Mutex
