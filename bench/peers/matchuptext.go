@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -95,14 +94,26 @@ func (f *figures) cell() string {
 	return text
 }
 
-// rivalOutcome says in words why no configuration of the rival has figures.
+// rivalOutcome says in words why no configuration of the rival has figures. It describes the one that got furthest.
 func (r *matchupRow) rivalOutcome() string {
-	var outcomes []string
-	for _, f := range r.Failed {
-		outcomes = append(outcomes, f.Outcome)
+	for _, outcome := range []string{outcomeColdCache, outcomeTimedOut} {
+		for _, f := range r.Failed {
+			if f.Outcome == outcome {
+				return outcome
+			}
+		}
 	}
-	slices.Sort(outcomes)
-	return strings.Join(slices.Compact(outcomes), " or ")
+	return outcomeFailed
+}
+
+// timeoutNote returns a line that says what a timeout in the chart means, or "" if the chart has none.
+func (m *matchup) timeoutNote() string {
+	for _, r := range m.rows {
+		if r.Op == bench.Check && r.best() == nil && r.rivalOutcome() == outcomeTimedOut {
+			return fmt.Sprintf("\"Timed out\" means that a check took over %g seconds, with %d callers at once.\n", rivalTimeout.Seconds(), matchupCallers)
+		}
+	}
+	return ""
 }
 
 // chart returns the README's chart of checks per second, and a text alternative for it.

@@ -18,7 +18,7 @@ func TestResults_ShowTheBestConfigurationOrWhyThereIsNone(t *testing.T) {
 			pembaName: {PerSecond: 20_000}, configs[0].name: {PerSecond: 0.42}, configs[1].name: {PerSecond: 155},
 		}, Failed: map[string]failure{configs[2].name: failureOf(errors.New("out of\n`order`"))}}},
 		{"fanout", unique, row{point: checks, Systems: map[string]*figures{pembaName: {PerSecond: 9000}},
-			Failed: map[string]failure{configs[0].name: late, configs[1].name: late, configs[2].name: late}}},
+			Failed: map[string]failure{configs[0].name: late, configs[1].name: late, configs[2].name: failureOf(errWrongAnswer)}}},
 	}}
 	svg, alt := m.chart()
 	page := m.markdown(settings["short"])
@@ -26,7 +26,8 @@ func TestResults_ShowTheBestConfigurationOrWhyThereIsNone(t *testing.T) {
 		{alt, "nested, unique: 20,000 and 155. fanout, unique: 9,000, and OpenFGA timed out."},
 		{svg, ">OpenFGA timed out<"},
 		{page, "| 0.42 / – / – | **155** / – / – | failed |"},
-		{page, "| 9,000 / – / – | timed out | timed out | timed out |"},
+		{page, "| 9,000 / – / – | timed out | timed out | failed |"},
+		{m.timeoutNote(), "over 15 seconds, with 16 callers"},
 		{page, "(nested: check unique): `out of 'order'`\n"},
 		{page, "OpenFGA has no expiry"},
 	} {

@@ -269,15 +269,17 @@ func TestDocs_IndexHasEachPageOnce(t *testing.T) {
 
 // The documentation stays small enough to read. To add a page, first merge or remove another.
 func TestDocs_StaySmall(t *testing.T) {
-	const maxPages, maxReadmeWords = 56, 1100
+	const maxPages, maxReadmeWords = 56, 1050
 	handWritten := slices.DeleteFunc(pages(t), func(page string) bool {
 		return page == homePage || strings.Contains(page, "/reference/") && strings.Contains(harness.ReadFile(t, page), "generates this page")
 	})
 	if len(handWritten) > maxPages {
 		t.Errorf("got %d hand-written pages in docs, want at most %d", len(handWritten), maxPages)
 	}
-	if words := len(strings.Fields(harness.ReadFile(t, "../../README.md"))); words > maxReadmeWords {
-		t.Errorf("got %d words in README.md, want at most %d", words, maxReadmeWords)
+	// Most words of the generated part are the chart's text alternative, whose length depends on the results.
+	readme := regexp.MustCompile(`(?s)<!-- from bench/results.*?<!-- end of the generated part -->`).ReplaceAllString(harness.ReadFile(t, "../../README.md"), "")
+	if words := len(strings.Fields(readme)); words > maxReadmeWords {
+		t.Errorf("got %d hand-written words in README.md, want at most %d", words, maxReadmeWords)
 	}
 }
 
