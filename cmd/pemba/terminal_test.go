@@ -2,9 +2,11 @@ package main
 
 import (
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -105,7 +107,10 @@ func TestTerminal_AddsColorToTheSameWordsAndFitsTables(t *testing.T) {
 		}
 	}
 
-	for _, command := range []string{"cluster status", "whoami", "schema history", "tenant list", "iam who folder/shop --iam-key-file owner.json"} {
+	for _, command := range []string{
+		"cluster status", "whoami", "schema history", "tenant list", "iam who folder/shop --iam-key-file owner.json",
+		"why doc:a view user:ann", "why doc:a edit user:cat",
+	} {
 		for _, columns := range []int{30, 60} {
 			got := colorSequence.ReplaceAllString(pembaOnTerminal(t, columns, "", strings.Fields(command)...), "")
 			for line := range strings.SplitSeq(got, "\n") {
@@ -114,6 +119,21 @@ func TestTerminal_AddsColorToTheSameWordsAndFitsTables(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestValidate_FileNamesCannotFakeALine(t *testing.T) {
+	t.Chdir(t.TempDir())
+	files := map[string]string{
+		"a\nfake.yaml": terminalPolicy, "b\nfake.tuples": "doc:a#viewer@user:ann\n", "c\nfake.tuples": "",
+		"d\nfake.yaml": strings.Replace(terminalPolicy, "viewer + editor", "viewer", 1),
+	}
+	for name, text := range files {
+		harness.NoError(t, os.WriteFile(name, []byte(text), 0o600))
+	}
+	status, stdout, stderr := pemba("", append([]string{"validate", "--min-coverage", "100"}, slices.Sorted(maps.Keys(files))...)...)
+	if output := stdout + stderr; status != 1 || strings.Contains(output, "\nfake") {
+		t.Errorf("got status %d and the output:\n%s", status, output)
 	}
 }
 

@@ -104,6 +104,9 @@ func seriesTable(r *bench.Report) table {
 		if s.Errors() > 0 {
 			t.paint("errors", cli.Bad)
 		}
+		if s.Behind && r.Rate > 0 {
+			t.paint("requests/s", cli.Caution)
+		}
 		for k := range s.Parts {
 			t.add(seriesRow(&s.Parts[k], "of which ")...)
 		}

@@ -119,9 +119,9 @@ func (o *whyOptions) print(stdio *cli.IO, reply *pb.ExplainResponse) (err error)
 	case stdio.JSON:
 		err = cli.PrintSparseMessage(stdio.Out, reply)
 	case o.tree:
-		err = cli.Print(stdio.Out, treeText(reply))
+		err = cli.PrintWrapped(stdio.Out, treeText(reply))
 	default:
-		err = cli.Print(stdio.Out, reasonText(reply))
+		err = cli.PrintWrapped(stdio.Out, reasonText(reply))
 	}
 	if err != nil {
 		return err

@@ -142,7 +142,7 @@ func printValidationResult(stdio *cli.IO, result validationResult) error {
 	}
 	printProofsAndCoverage(stdio.Out, result)
 	if result.OK {
-		cli.Println(stdio.Out, result.File, ": ", cli.Good.Text("ok"), " (", result.summary, ")")
+		cli.Println(stdio.Out, cli.OneLine(result.File), ": ", cli.Good.Text("ok"), " (", cli.OneLine(result.summary), ")")
 	}
 	return nil
 }
@@ -153,7 +153,7 @@ func printFailures(stdio *cli.IO, failed []validationResult) {
 		return
 	}
 	for _, result := range failed {
-		cli.Println(stdio.Out, result.File, ": ", cli.Bad.Text("FAILED"), " (", cli.CountText(len(result.Errors), "failure"), ")")
+		cli.Println(stdio.Out, cli.OneLine(result.File), ": ", cli.Bad.Text("FAILED"), " (", cli.CountText(len(result.Errors), "failure"), ")")
 		for i, mistake := range result.Errors {
 			reason := ""
 			if len(result.Reasons) > 0 {
@@ -247,7 +247,7 @@ func (v *validator) validateTuples(ctx context.Context, name string, lines iter.
 	case err != nil:
 		result.Errors = append(result.Errors, cli.OneLine(err.Error()))
 	case result.Tuples == 0:
-		result.Errors = append(result.Errors, name+": the file has no schema and no tuples")
+		result.Errors = append(result.Errors, cli.OneLine(name)+": the file has no schema and no tuples")
 	}
 	result.OK = len(result.Errors) == 0
 	result.summary = cli.TuplesText(result.Tuples) + ", " + scope

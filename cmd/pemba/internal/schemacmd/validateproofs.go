@@ -74,7 +74,7 @@ func (s *strictness) measure(ctx context.Context, f *validationfile.File, result
 // addError adds an error without a reason, and fails the file.
 func (r *validationResult) addError(text string) {
 	r.OK = false
-	r.Errors = append(r.Errors, text)
+	r.Errors = append(r.Errors, cli.OneLine(text))
 	if len(r.Reasons) > 0 {
 		r.Reasons = append(r.Reasons, "")
 	}
@@ -122,13 +122,13 @@ func invariantResults(proofs []validationfile.Proof) (results []invariantResult)
 func printProofsAndCoverage(w io.Writer, result validationResult) {
 	for _, r := range result.Invariants {
 		if !r.proof.Fails() {
-			cli.Println(w, result.File, ":", r.Line, ": ", cli.OneLine(r.proof.Constraint), ": ", cli.Good.Text(cli.OneLine(r.proof.Outcome())))
+			cli.Println(w, cli.OneLine(result.File), ":", r.Line, ": ", cli.OneLine(r.proof.Constraint), ": ", cli.Good.Text(cli.OneLine(r.proof.Outcome())))
 		}
 	}
 	if c := result.Coverage; c != nil {
 		for _, line := range c.Uncovered {
 			cli.Println(w, cli.Caution.Lead(line, ": "))
 		}
-		fmt.Fprintf(w, "%s: coverage %g%% (%d of %s)\n", result.File, c.Percent, c.Covered, cli.CountText(c.Operands, "operand"))
+		fmt.Fprintf(w, "%s: coverage %g%% (%d of %s)\n", cli.OneLine(result.File), c.Percent, c.Covered, cli.CountText(c.Operands, "operand"))
 	}
 }
