@@ -448,7 +448,11 @@ func TestClose_DuringQuestions(t *testing.T) {
 	w := newWorld(t, Options{MaxCost: -1})
 	w.change(store.OpTouch, "doc:a#viewer@user:ann")
 	q, v := w.question("doc:a#see@user:ann"), w.view(0)
-	for range 200 {
+	rounds := 200
+	if testing.Short() {
+		rounds = 20
+	}
+	for range rounds {
 		c, err := New(Options{MaxCost: 1 << 20, Eager: true})
 		if err != nil {
 			t.Fatal(err)
