@@ -270,12 +270,8 @@ func (r *run) checkEntries() {
 	slices.SortStableFunc(entries, func(a, b *suspect) int { return cmp.Compare(a.siblings, b.siblings) })
 	r.OnStep(CheckingEntries, len(entries))
 	r.each(len(entries), true, LateWork, func(i int) {
-		answers, replies, ok := r.askBoth(&entries[i].check, Peer)
-		switch {
-		case ok && isAnswered(replies):
+		if answers, replies, ok := r.askBoth(&entries[i].check, Peer); ok && isAnswered(replies) {
 			entries[i].observe(answers)
-		case ok:
-			entries[i].outcome = failed
 		}
 	})
 }

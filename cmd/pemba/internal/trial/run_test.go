@@ -158,6 +158,10 @@ func TestRun_ChecksTheEntriesInWhichListsDiffer(t *testing.T) {
 			t.Errorf("got %d uneven lists, %d shorter in pemba, and %d requests; want 2, 0 and 42", r.UnevenLists, r.ShorterLists, len(peer.asked))
 		}
 	})
+	bubble(t, "the check of an entry fails", func(t *testing.T) {
+		pemba := failing(Broken, func(doc int) bool { return doc == 50 })
+		expect(t, runWith(t.Context(), allowing(10, isEven), pemba, []Question{list}), "0 equal, 0 different, 0 changing, 0 failed, 1 unverified")
+	})
 	bubble(t, "each side has an entry too many", func(t *testing.T) {
 		peer := allowing(10, func(doc int, q Question) bool { return isEven(doc, q) || doc == 3 })
 		pemba := allowing(100, func(doc int, q Question) bool { return isEven(doc, q) || doc == 91 })
