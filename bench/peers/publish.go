@@ -33,7 +33,7 @@ type setting struct {
 	commits int
 }
 
-// settings maps the values of --setting to their settings. On two cores, "full" takes about 40
+// settings maps the values of --setting to their settings. On two cores, "full" takes about 50
 // minutes and "short" a quarter of that. "smoke" only shows that everything runs.
 var settings = map[string]setting{
 	"full": {
