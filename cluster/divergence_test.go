@@ -142,7 +142,10 @@ func TestDivergence_StopsTheOutvotedNodeDuringWrites(t *testing.T) {
 						_, _ = nodes[(c.sick+1)%3].Propose(ctx, write(i)) // fails while the leader changes
 					}
 				}()
-				harness.Must(nodes[c.asked].HashNodes(t.Context()))
+				// The sick node may be outvoted, and stop, before its own request has returned.
+				if _, err := nodes[c.asked].HashNodes(t.Context()); err != nil && !errors.Is(nodes[c.asked].Err(), ErrNeedsReplacement) {
+					t.Fatal(err)
+				}
 				l.replace(t, sick.cfg.NodeID, "a majority of the voters had")
 				stop()
 				requireNoDivergence(t, slices.Concat(nodes[:c.sick], nodes[c.sick+1:])...)
