@@ -192,8 +192,8 @@ func Ask(ctx context.Context, server Server, q Question, timeout time.Duration) 
 	return Answer{}, &Failure{Code: "error", Message: err.Error()}
 }
 
-// askBoth asks the servers one after the other, so that they do not compete for a processor. It returns
-// false if the trial was aborted meanwhile.
+// askBoth asks the servers one after the other, so that they do not compete for a processor. If the trial
+// is aborted during the requests, ok is false, and the caller must ignore the replies.
 func (r *run) askBoth(q *Question, first Side) (answers [2]Answer, replies [2]reply, ok bool) {
 	for _, side := range []Side{first, 1 - first} {
 		start := time.Now()
