@@ -6,8 +6,8 @@ import (
 	"net/http"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/pembatest"
 	"github.com/pemba-authz/pemba/replica"
+	"github.com/pemba-authz/pemba/server/pembatest"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

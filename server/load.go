@@ -8,11 +8,11 @@ import (
 	"log/slog"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // A policy holds the validated schema, constraints and tuples of the file that Config.Load names. With only

@@ -11,9 +11,9 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/proto/apierr"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 const (

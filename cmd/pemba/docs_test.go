@@ -15,9 +15,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/commands"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/process"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/examples"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	"github.com/pemba-authz/pemba/schema"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 func TestExamples_AreValid(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"os"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/iamclient"
+	"github.com/pemba-authz/pemba/iam/iamclient"
 )
 
 func main() {

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/iamclient"
+	"github.com/pemba-authz/pemba/iam/iamclient"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )

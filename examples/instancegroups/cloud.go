@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pemba-authz/pemba/iamclient"
+	"github.com/pemba-authz/pemba/iam/iamclient"
 )
 
 // cloud simulates the services that instance groups are built on, namely virtual machines and load

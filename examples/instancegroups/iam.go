@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/iamclient"
+	"github.com/pemba-authz/pemba/iam/iamclient"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/iamclient"
+	"github.com/pemba-authz/pemba/iam/iamclient"
 )
 
 // operations runs changes in the background. It implements OperationService, which clients poll to

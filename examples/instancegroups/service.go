@@ -16,7 +16,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/iamclient"
+	"github.com/pemba-authz/pemba/iam/iamclient"
 )
 
 // maxSize is the maximum number of machines of a group.

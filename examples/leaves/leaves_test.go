@@ -15,7 +15,7 @@ import (
 	_ "github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/pembatest"
+	"github.com/pemba-authz/pemba/server/pembatest"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 	"github.com/pemba-authz/pemba/tuple"

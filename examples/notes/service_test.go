@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/pembatest"
+	"github.com/pemba-authz/pemba/server/pembatest"
 )
 
 func TestService_SharedNotebook(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/pembatest"
+	"github.com/pemba-authz/pemba/server/pembatest"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

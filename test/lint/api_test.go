@@ -8,7 +8,7 @@ import (
 )
 
 // supported lists the packages whose API other modules can rely on.
-var supported = []string{"client", "tuple", "schema", "server", "proto", "replica", "pembatest", "iamclient"}
+var supported = []string{"client", "tuple", "schema", "server", "proto", "replica", "iam/iamclient"}
 
 // isSupported reports whether other modules can rely on the package in dir. Some packages below supported ones are exceptions.
 func isSupported(dir string) bool {

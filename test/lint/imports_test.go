@@ -36,6 +36,7 @@ var plan = []row{
 	{"bench", 9, []string{everything, "graph/oracle"}}, // benchmarks verify their answers with the oracle
 	{"examples", 9, []string{everything}},
 	{"dbsync", 9, []string{"client", "graph", "proto/consistencytoken", "internal/pgconnect", "internal/system", "schema", "store", "tuple"}},
+	{"server/pembatest", testFloor, []string{everything}}, // runs a whole server inside an application's tests
 	{"server/restore", 6, []string{"iam", "cluster", "store"}},
 	{"server", 8, []string{everything}},
 	{"api/guard", 6, []string{"store", "audit", "authz", "proto", "schema", "commitlog/clock", "internal/telemetry", "internal/system", "internal/work"}},
@@ -45,11 +46,12 @@ var plan = []row{
 	{"api/authzen", 7, []string{"authz", "tuple", "api/guard", "api/openfga"}},
 	// This API serves other nodes, not clients.
 	{"api/node", 7, []string{"audit", "commitlog", "cluster", "store", "proto"}},
-	{"api/console", 7, []string{"authz", "validationfile", "api/guard", "iam/oidc", "internal/work"}},
+	{"api/console", 7, []string{"authz", "graph/validationfile", "api/guard", "iam/oidc", "internal/work"}},
 	{"api/openapi", 7, []string{"proto"}},
 	{"api", 7, []string{
 		"audit", "authz", "store/backup", "iam", "tuple", "proto", "internal/telemetry", "api/guard", "cluster/member", "commitlog", "internal/work",
 	}},
+	{"iam/iamclient", 9, []string{"client", "proto", "tuple", "iam/credential", "replica"}},
 	{"iam/iamfile", 5, []string{"iam"}},
 	{"iam/oidc", 5, []string{"internal/work"}},
 	{"iam", 5, []string{"commitlog", "audit", "authz", "tuple", "internal/work"}},
@@ -63,7 +65,7 @@ var plan = []row{
 	{"pglog", 3, []string{"commitlog", "store", "tuple", "audit", "internal/pgconnect", "internal/system", "internal/work"}},
 	{"cluster/member", 3, []string{"commitlog", "store"}},
 	{"cluster", 3, []string{"commitlog", "store", "tuple", "audit", "internal/system", "internal/work"}},
-	{"validationfile", 3, []string{"graph", "schema", "store", "tuple", "internal/system"}},
+	{"graph/validationfile", 3, []string{"graph", "schema", "store", "tuple", "internal/system"}},
 	{"commitlog", 2, []string{"audit", "store", "tuple", "internal/work"}},
 	{"audit/decisionlog", 2, []string{"tuple", "internal/system", "internal/work"}},
 	{"audit", 2, []string{"store", "tuple", "internal/system", "internal/work"}},
@@ -80,9 +82,7 @@ var plan = []row{
 	{"store/backup", 1, []string{"store", "internal/system"}},
 	{"store", 1, []string{"tuple", "internal/system/pace", "internal/system/prefetch", "internal/work"}},
 	{"tuple", 0, nil},
-	{"pembatest", testFloor, []string{everything}}, // runs a whole server inside an application's tests
 	{"client/bulk", 8, []string{"client", "tuple"}},
-	{"iamclient", 9, []string{"client", "proto", "tuple", "iam/credential", "replica"}},
 	{"replica/follower", 8, []string{"authz", "client", "commitlog", "store", "tuple", "proto/consistencytoken", "internal/work"}},
 	{"replica", 9, []string{"authz", "check", "client", "commitlog", "store", "tuple", "audit/decisionlog", "internal/system/stripe"}},
 	{"client/failover", 8, []string{"proto"}},
@@ -110,8 +110,8 @@ var wholeNodeTests = []string{"api/openfga", "api/authzen"}
 
 // wire lists the packages that may import gRPC and protobuf.
 var wire = []string{
-	"api", "client", "iamclient", "replica", "cmd", "bench", "proto", "server", "internal/telemetry", "test",
-	"schema/openfga", "validationfile", // they read OpenFGA's models, which are protobuf messages
+	"api", "client", "iam/iamclient", "replica", "cmd", "bench", "proto", "server", "internal/telemetry", "test",
+	"schema/openfga", "graph/validationfile", // they read OpenFGA's models, which are protobuf messages
 	"examples/outbox", // its test delays and loses calls
 }
 
@@ -134,7 +134,7 @@ var homes = []home{
 	{"golang.org/x/oauth2", []string{"cmd", "iam/oidc"}}, // signs users in at an identity provider
 	{"github.com/golang-jwt/jwt", []string{"iam"}},       // signs and verifies the JWTs of service accounts
 	// Yandex Cloud's API.
-	{"github.com/yandex-cloud/go-genproto", []string{"api/iam", "iamclient", "cmd", "test"}},
+	{"github.com/yandex-cloud/go-genproto", []string{"api/iam", "iam/iamclient", "cmd", "test"}},
 	{"cel.dev/cel-go", []string{"schema"}},
 	{"github.com/dgraph-io/ristretto", []string{"check"}},
 	{"connectrpc.com/vanguard", []string{"api/guard"}},              // serves gRPC services as REST and JSON
@@ -145,8 +145,8 @@ var homes = []home{
 	{"github.com/authzed/authzed-go", []string{"api/spicedb", "cmd/pemba/internal/migrate", "cmd", "bench", "test"}},
 	{"github.com/getkin/kin-openapi", nil}, // generates and tests the OpenAPI description
 	{"google.golang.org/grpc", wire},
-	{"github.com/openfga/language", []string{"cmd", "validationfile", "test/openfgatest"}}, // OpenFGA's modelling language
-	{"github.com/openfga/api/proto", wire},                                                 // OpenFGA's API definitions
+	{"github.com/openfga/language", []string{"cmd", "graph/validationfile", "test/openfgatest"}}, // OpenFGA's modelling language
+	{"github.com/openfga/api/proto", wire},                                                       // OpenFGA's API definitions
 	{"google.golang.org/protobuf", wire},
 	{"google.golang.org/genproto", wire},
 	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // encodes checks faster than the protobuf library
@@ -154,7 +154,7 @@ var homes = []home{
 	{"github.com/prometheus/client_golang", []string{"server", "cmd/pemba/internal/synccmd"}},
 	{"github.com/prometheus/common", []string{"server"}},               // writes metrics as text
 	{"github.com/prometheus/procfs", []string{"internal/system/proc"}}, // parses /proc
-	{"github.com/google/uuid", []string{"cluster", "authz", "validationfile", "cmd", "bench", "test"}},
+	{"github.com/google/uuid", []string{"cluster", "authz", "graph/validationfile", "cmd", "bench", "test"}},
 	{"github.com/oklog/ulid", []string{"authz", "cmd/pemba/internal/migrate"}}, // generates the IDs of OpenFGA stores and models
 	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},  // reads the memory limit of a container
 	{"github.com/klauspost/compress", []string{"audit", "store"}},              // provides zstd, which is much faster than gzip
@@ -166,7 +166,7 @@ var homes = []home{
 	{"golang.org/x/term", []string{"cmd/pemba/internal/cli"}},      // finds terminals and their widths
 	{"golang.org/x/text", []string{"cmd/pemba/internal/cli"}},      // knows which characters are wide
 	{"go.yaml.in/yaml", []string{
-		"cmd", "bench", "cmd/pemba/internal/clusterconfig", "dbsync", "validationfile", "iam/iamfile", "test",
+		"cmd", "bench", "cmd/pemba/internal/clusterconfig", "dbsync", "graph/validationfile", "iam/iamfile", "test",
 	}},
 	{"github.com/HdrHistogram/hdrhistogram-go", []string{"bench", "cmd"}},
 	// A sync follows PostgreSQL with this driver.

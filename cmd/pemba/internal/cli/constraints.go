@@ -3,8 +3,8 @@ package cli
 import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/graph/constraint"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // ConstraintsOf returns the constraints that writing a file stores. It returns nil, which keeps those of the tenant,

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // FileKindHelp describes the rules of validationfile.Read in the help of a command.

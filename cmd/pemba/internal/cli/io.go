@@ -8,8 +8,8 @@ import (
 	"io"
 	"strings"
 
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // IO holds the standard streams of a command and the format of its output.

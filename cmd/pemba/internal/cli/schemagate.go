@@ -15,10 +15,10 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/failover"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // A SchemaGate decides whether a command may replace the schema of a tenant. It holds the flags for that.

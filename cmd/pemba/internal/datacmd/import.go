@@ -18,8 +18,8 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // NewImportCommand returns "pemba import".

@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/migrate"
-	"github.com/pemba-authz/pemba/validationfile"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 )
 
 // importStore creates a new store from an OpenFGA store file whose tests pass, and prints the store's ID.

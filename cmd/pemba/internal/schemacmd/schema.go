@@ -8,7 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/graph/constraint"
-	"github.com/pemba-authz/pemba/validationfile"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 )
 
 // NewSchemaCommand returns the command "pemba schema" with its subcommands.

@@ -18,9 +18,9 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/graph/constraint"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 func newSchemaDiffCommand(env *cli.Env) *cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/validationfile"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 )
 
 type formatOptions struct{ write, check bool }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/validationfile"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 )
 
 func newSchemaRollbackCommand(env *cli.Env) *cobra.Command {

@@ -11,10 +11,10 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
-	"github.com/pemba-authz/pemba/validationfile"
 )
 
 // NewValidateCommand returns the command "pemba validate".

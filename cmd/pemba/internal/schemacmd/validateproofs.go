@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/validationfile"
+	"github.com/pemba-authz/pemba/graph/validationfile"
 )
 
 // strictness holds the flags that make "pemba validate" ask more of a file than that its tests pass.

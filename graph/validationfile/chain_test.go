@@ -21,7 +21,7 @@ func saasEvaluator(t *testing.T, convert func(string) (string, error)) (*File, *
 			t.Fatal(err)
 		}
 	}
-	data, err := os.ReadFile("../examples/saas.yaml")
+	data, err := os.ReadFile("../../examples/saas.yaml")
 	check(err)
 	f, err := Options{}.Parse("saas.yaml", data)
 	check(err)

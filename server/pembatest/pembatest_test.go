@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/pembatest"
+	"github.com/pemba-authz/pemba/server/pembatest"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-const policy = "../examples/notes/policy.yaml"
+const policy = "../../examples/notes/policy.yaml"
 
 var (
 	trip = tuple.Object{Type: "notebook", ID: "trip"}
@@ -18,7 +18,7 @@ var (
 )
 
 func ExampleStart() {
-	c, stop := pembatest.Start("../examples/notes/policy.yaml")
+	c, stop := pembatest.Start("../../examples/notes/policy.yaml")
 	defer stop()
 	gift, ann := tuple.Object{Type: "note", ID: "gift"}, tuple.Subject{Type: "user", ID: "ann"}
 	fmt.Println(c.Allowed(context.Background(), gift, "view", ann))
