@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
@@ -363,12 +364,7 @@ func (rs *ReplicaStream) addTupleCount(part *ReplicaPart) {
 func Sleep(ctx context.Context, d time.Duration) error {
 	if d > 0 {
 		defer work.Suspend(ctx).Resume(ctx)
-		timer := time.NewTimer(d)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-		}
+		wait.Sleep(ctx, d)
 	}
 	if ctx.Err() != nil {
 		return contextError(context.Cause(ctx))

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
@@ -59,8 +60,8 @@ type replicaFeed struct {
 	until   uint64
 	// err is set when the feed has ended.
 	err error
-	// changed is closed and replaced when a field above changes, and once every heartbeatInterval.
-	changed chan struct{}
+	// changed is notified when a field above changes, and once every heartbeatInterval.
+	changed wait.Signal
 }
 
 // A feedKey identifies the changes that a feed reads.
@@ -143,7 +144,7 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 		ctx, stop := context.WithCancel(work.With(context.Background(), task))
 		f = &replicaFeed{
 			tenant: stream.tenant, key: key, types: stream.types, stop: stop,
-			until: stream.tenant.log.Store().Revision(), changed: make(chan struct{}),
+			until: stream.tenant.log.Store().Revision(),
 		}
 		reg.feeds[key] = f
 		go func() {
@@ -259,8 +260,7 @@ func (f *replicaFeed) publish(changes *ReplicaChanges, err error) {
 	for err != nil && len(f.changes) > 0 {
 		f.dropOldest()
 	}
-	close(f.changed)
-	f.changed = make(chan struct{})
+	f.changed.Notify()
 }
 
 // keep adds a message, unless it exceeds the tenant's share even without the older ones. The caller holds f.mu.
@@ -284,7 +284,7 @@ func (f *replicaFeed) dropOldest() {
 // that is closed when there may be some.
 func (f *replicaFeed) next(ctx context.Context, after uint64) (changes *ReplicaChanges, changed <-chan struct{}, err error) {
 	f.mu.Lock()
-	until, changed, err := f.until, f.changed, f.err
+	until, changed, err := f.until, f.changed.Changed(), f.err
 	i := slices.IndexFunc(f.changes, func(c *ReplicaChanges) bool { return c.after == after })
 	if i >= 0 {
 		changes = f.changes[i]

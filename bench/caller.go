@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/client/failover"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // A request prepares and sends the requests of one operation for one caller, one after another.
@@ -59,7 +60,7 @@ func (c *singleCaller) run(ctx context.Context, p *schedule) error {
 		for err != nil && c.load.Retry && ctx.Err() == nil && !isRefused(err) && failover.IsTemporary(err) {
 			c.tally[i].failed++
 			c.route.index++
-			pause(ctx, refusedPause)
+			wait.Sleep(ctx, refusedPause)
 			err = c.requests[i].do(ctx, due, c.tally[i])
 		}
 		switch {
@@ -69,17 +70,10 @@ func (c *singleCaller) run(ctx context.Context, p *schedule) error {
 			return ctx.Err()
 		case isRefused(err):
 			c.tally[i].refused++
-			pause(ctx, refusedPause)
+			wait.Sleep(ctx, refusedPause)
 		default:
 			return fmt.Errorf("%s: %w", c.requests[i], err)
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
 	}
 }
 

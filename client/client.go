@@ -92,10 +92,6 @@ func (c *Client) PreferredAddr() string {
 	return c.pool.Servers[c.start.Load()%uint32(len(c.pool.Servers))].Addr
 }
 
-// PreferNext makes calls try the next server of Config.Addrs first. Use it to get the answer of another
-// server, for example if this one reports that it has no leader.
-func (c *Client) PreferNext() { c.start.Store((c.start.Load() + 1) % uint32(len(c.pool.Servers))) }
-
 // Close closes the connections. Calls in flight fail.
 func (c *Client) Close() error {
 	c.pool.Close()

@@ -74,7 +74,7 @@ func TestHeaders_NameTheTenantOfEveryKindOfCall(t *testing.T) {
 		"Export":         func(ctx context.Context, n string) { drain(c.Export(ctx, ExportRequest{Tenant: n})) },
 		"ReadChanges":    func(ctx context.Context, n string) { drain(c.ReadChanges(ctx, ReadChangesRequest{Tenant: n})) },
 		"Watch":          func(ctx context.Context, n string) { drain(c.Watch(ctx, WatchRequest{Tenant: n})) },
-		"Replicate":      func(ctx context.Context, n string) { drain(c.Replicate(ctx, ReplicateRequest{Tenant: n})) },
+		"Replicate":      func(ctx context.Context, n string) { drain(InternalOf(c).Replicate(ctx, ReplicateRequest{Tenant: n})) },
 	}
 	plain := within(t, time.Minute)
 	forwarding := metadata.AppendToOutgoingContext(plain, failover.TenantHeader, "forwarded", "authorization", "forwarded")

@@ -93,7 +93,8 @@ type ReplicatedRevision struct {
 //
 // The data is in the format of pemba's store, which may change between versions. Package
 // replica reads it to answer checks. Other programs should use Watch.
-func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[ReplicateMessage, error] {
+func (in Internal) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[ReplicateMessage, error] {
+	c := in.client
 	return func(yield func(ReplicateMessage, error) bool) {
 		start := &pb.ReplicateStart{Tenant: c.tenant(r.Tenant), Permissions: r.Permissions, Version: r.Version}
 		// pings belongs to the current stream.
@@ -163,7 +164,8 @@ func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[Re
 
 // ReadIndex returns a consistency token that includes every write to a tenant that was acknowledged before the call, and
 // the server's time. A copy that Replicate has brought up to this token can answer at [Latest]. The key needs the same scopes.
-func (c *Client) ReadIndex(ctx context.Context, tenant string) (token string, now time.Time, err error) {
+func (in Internal) ReadIndex(ctx context.Context, tenant string) (token string, now time.Time, err error) {
+	c := in.client
 	request := &pb.ReadIndexRequest{Tenant: c.tenant(tenant)}
 	reply, err := c.read(ctx, failover.Policy{}, pb.TupleService_ReadIndex_FullMethodName, request, &pb.ReadIndexResponse{})
 	if err != nil {

@@ -64,7 +64,8 @@ func (c Consistency) message() *pb.Consistency {
 // Effective returns the tenant and the consistency with which a read with these values sees this
 // Client's writes. It replaces zero values according to Config.Tenant and Config.ReadYourWrites.
 // The returned tenant is never empty, so it names the same tenant in a later request.
-func (c *Client) Effective(tenant string, asked Consistency) (string, Consistency) {
+func (in Internal) Effective(tenant string, asked Consistency) (string, Consistency) {
+	c := in.client
 	tenant = c.tenant(tenant)
 	if asked.mode == unset && c.config.ReadYourWrites {
 		switch token, isOnly := c.tokens.at(tenant, 0); {

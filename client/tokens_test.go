@@ -34,7 +34,7 @@ func TestClient_ReadsItsDeletionsBeforeAnError(t *testing.T) {
 	}}
 	c := dial(t, Config{Addrs: []string{f.serve(t)}, ReadYourWrites: true})
 	_, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: filter(t, "doc"), All: true})
-	if _, at := c.Effective("", Consistency{}); err == nil || at != AtLeast("t") {
+	if _, at := InternalOf(c).Effective("", Consistency{}); err == nil || at != AtLeast("t") {
 		t.Errorf("%v, then it reads at %v", err, at)
 	}
 }

@@ -12,9 +12,9 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/tenantname"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 )

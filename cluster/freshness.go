@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // freshness records when this node's store last contained everything that was

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // housekeeper keeps the log and the store from growing without a limit.

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // leadership decides whether this node should lead, and hands leadership over if it should not.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/store"
 )
 

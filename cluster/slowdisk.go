@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // Raft's heartbeats continue while its main loop waits for the disk, so nobody would replace a leader

@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // hanging is a latency that outlasts every test.

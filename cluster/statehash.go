@@ -11,9 +11,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/internal/system/throttle"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
 	"github.com/pemba-authz/pemba/internal/pgconnect"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -215,7 +216,7 @@ func outlastRateLimit(ctx context.Context, call func() error) error {
 		if !hasReason(err, client.ReasonRateLimit) || ctx.Err() != nil {
 			return err
 		}
-		sleep(ctx, pause)
+		wait.Sleep(ctx, pause)
 	}
 }
 

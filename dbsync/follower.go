@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/internal/pgconnect"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
@@ -114,10 +115,10 @@ func (f *Follower) Run(ctx context.Context) error {
 		}
 		f.logError(err)
 		for errors.Is(err, errReleased) {
-			sleep(ctx, time.Second)
+			wait.Sleep(ctx, time.Second)
 			_, _, err = f.readSync(ctx)
 		}
-		sleep(ctx, backoff)
+		wait.Sleep(ctx, backoff)
 		backoff = min(2*backoff, maxBackoff)
 	}
 }
@@ -236,12 +237,4 @@ func (f *Follower) readSync(ctx context.Context) (state client.Sync, token strin
 		return client.Sync{}, "", errReleased
 	}
 	return syncs[i], token, nil
-}
-
-// sleep waits for d, or until ctx ends.
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/dbsync/postgres"
 	"github.com/pemba-authz/pemba/dbsync/syncfile"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -161,7 +162,7 @@ func (s *session) awaitWork(ctx context.Context) error {
 		if now.Sub(s.workedAt) >= quietAfter {
 			interval = quietPollInterval
 		}
-		sleep(ctx, interval)
+		wait.Sleep(ctx, interval)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -283,7 +284,7 @@ func ConstraintError(code store.Code, t tuple.Tuple) *schema.NotAllowedError {
 		e.Message = "is acyclic, and " + t.Object.String() + " would lead back to itself"
 		e.Hint = "choose a subject that is neither the object nor below it"
 	case code == store.CodeTooDeep:
-		e.Message = "is acyclic, and more than " + Thousands(store.MaxFollowed) + " tuples would lead upwards from " + t.Object.String()
+		e.Message = "is acyclic, and more than " + numfmt.Thousands(store.MaxFollowed) + " tuples would lead upwards from " + t.Object.String()
 		e.Hint = `choose a subject that is nearer to the top; to copy a deeper hierarchy, write its tuples before you declare "acyclic"`
 	case store.FitsSingle(t):
 		e.Kind, e.Message = schema.NotSingle, "is single, and "+t.Object.String()+" would have two tuples in it"

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -64,7 +65,7 @@ func (x *explainer) absentNote(a atom, c *chooser) string {
 		case sh.form == userset:
 			names = append(names, "any "+typ+"#"+w.g.programs[sh.program].name)
 		case len(x.subjects) > limit:
-			names = append(names, "any of the "+Thousands(len(x.subjects))+" subjects")
+			names = append(names, "any of the "+numfmt.Thousands(len(x.subjects))+" subjects")
 		default:
 			names = append(names, x.unnamed(typ, c.named)...)
 		}
@@ -107,7 +108,7 @@ func omittedText(counts []int) string {
 	var parts []string
 	for o, n := range counts {
 		if n > 0 {
-			parts = append(parts, fmt.Sprintf("%s %v", Thousands(n), Outcome(o)))
+			parts = append(parts, fmt.Sprintf("%s %v", numfmt.Thousands(n), Outcome(o)))
 		}
 	}
 	return "more tuples: " + strings.Join(parts, ", ")
@@ -133,7 +134,7 @@ func (x *explainer) caveat(sh *shape, t *tuple.Tuple, f *rowTuple) *CaveatUse {
 	}
 	for name, v := range args {
 		if n := len(canonical(v)); n > maxValue {
-			args[name] = "(" + Thousands(n) + " bytes)"
+			args[name] = "(" + numfmt.Thousands(n) + " bytes)"
 		}
 	}
 	return &CaveatUse{Name: t.Caveat, Expression: clip(c.Body()), Context: canonical(args),
@@ -149,13 +150,4 @@ func canonical(v any) string {
 		return strconv.Quote(err.Error())
 	}
 	return strings.TrimSuffix(b.String(), "\n")
-}
-
-// Thousands formats a number that is not negative with thousands separators, as in 12,345.
-func Thousands(n int) string {
-	s := strconv.Itoa(n)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -27,7 +28,7 @@ import (
 // Names are never truncated. WriteText returns the first error of w.
 func (e *Explanation) WriteText(w io.Writer) error {
 	out := newTextWriter(w)
-	out.line(plural(e.Steps, "step"), ", ", plural(e.Reads, "read"))
+	out.line(numfmt.Count(e.Steps, "step"), ", ", numfmt.Count(e.Reads, "read"))
 	if e.Err == "" && (e.Since != math.MinInt64 || e.Until != math.MaxInt64) {
 		out.line("holds", e.span())
 	}
@@ -47,13 +48,6 @@ func (e *Explanation) span() string {
 		s += " until " + tuple.FormatTime(e.Until)
 	}
 	return s
-}
-
-func plural(n int, what string) string {
-	if n != 1 {
-		what += "s"
-	}
-	return Thousands(n) + " " + what
 }
 
 // column is the width of the column that holds the outcomes.

@@ -9,6 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/queue"
 	"github.com/pemba-authz/pemba/internal/pgconnect"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -155,7 +156,7 @@ func (l *Log) sendAppend(r *appendRequest) error {
 	switch {
 	case errors.Is(err, errLocked):
 		// Leave the connection to others for a moment.
-		sleep(n.running, failurePause)
+		wait.Sleep(n.running, failurePause)
 		r.outcome = headIsLocked
 		return nil
 	case err != nil:

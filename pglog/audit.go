@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -34,7 +35,7 @@ func (t *trail) await(ctx context.Context, b backlog) error {
 			return err
 		case monotonic() > deadline:
 			return audit.ErrFilling
-		case !sleep(ctx, failurePause):
+		case !wait.Sleep(ctx, failurePause):
 			return context.Cause(ctx)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 const (
@@ -91,9 +92,9 @@ func (b *batcher[R]) run(ctx context.Context) {
 		switch {
 		case err != nil:
 			b.refuseBacklog()
-			sleep(ctx, failurePause)
+			wait.Sleep(ctx, failurePause)
 		case len(calls) >= minBusyBatch && !isFull:
-			sleep(ctx, min(time.Since(began)/2, maxLinger))
+			wait.Sleep(ctx, min(time.Since(began)/2, maxLinger))
 		}
 	}
 }
@@ -135,14 +136,4 @@ func (b *batcher[R]) close() {
 		c.done <- commitlog.ErrClosed
 	}
 	b.queue = nil
-}
-
-// sleep waits for d, and returns false if ctx ends first.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }

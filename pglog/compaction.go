@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
@@ -16,7 +17,7 @@ const (
 
 // compactAll runs until ctx ends. Stores have no budget for compactions, except the one that it is working on.
 func (n *Node) compactAll(ctx context.Context) {
-	for sleep(ctx, compactionInterval) {
+	for wait.Sleep(ctx, compactionInterval) {
 		for l := range n.loaded() {
 			if !l.Ready() || l.usage.size.Load() < minCompactedBytes {
 				continue
@@ -63,7 +64,7 @@ func (l *Log) compact(ctx context.Context) error {
 	// The store's own estimate must not refuse what has been reserved.
 	taken, _ := l.store.SetCopyBudget(m.limit, true)
 	// A capture keeps the old generation in memory.
-	for (taken > 0 || l.usage.captures.Load() > 0) && sleep(ctx, roomPause) {
+	for (taken > 0 || l.usage.captures.Load() > 0) && wait.Sleep(ctx, roomPause) {
 		taken, _ = l.store.SetCopyBudget(0, false)
 	}
 	l.store.SetCopyBudget(0, false)

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/pemba-authz/pemba/internal/pgconnect"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // awaitAnswer returns when a primary answers or a server refuses the node, or with the cause of ctx. Nodes and
@@ -27,7 +28,7 @@ func (d *database) awaitAnswer(ctx context.Context) error {
 		if ctx.Err() == nil && attempt%attemptsPerWarning == 0 {
 			d.log.Warn("waiting for the database, which does not answer", "err", pgconnect.OneLine(err))
 		}
-		if !sleep(ctx, time.Second) {
+		if !wait.Sleep(ctx, time.Second) {
 			return context.Cause(ctx)
 		}
 	}
@@ -42,7 +43,7 @@ func (d *database) awaitCommit(ctx context.Context) error {
 			return err
 		}
 		// The first failure has been logged.
-		if !sleep(ctx, failurePause) {
+		if !wait.Sleep(ctx, failurePause) {
 			return context.Cause(ctx)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/commitlog/queue"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -52,8 +53,8 @@ type Log struct {
 	nextSync *syncResult
 	// announced is the highest revision that announce has received since the worker's step began, or 0.
 	announced uint64
-	// advanced is closed when head changes. It is nil if nobody waits.
-	advanced  chan struct{}
+	// advanced is notified when head changes.
+	advanced  wait.Signal
 	isWorking bool
 }
 
@@ -144,7 +145,7 @@ func (l *Log) Wait(ctx context.Context, rev uint64) error {
 	}
 	defer work.Suspend(ctx).Resume(ctx)
 	for {
-		advanced := l.nextAdvance()
+		advanced := l.advanced.Changed()
 		if l.store.Revision() >= rev {
 			return nil
 		}
@@ -156,16 +157,6 @@ func (l *Log) Wait(ctx context.Context, rev uint64) error {
 			return commitlog.ErrClosed
 		}
 	}
-}
-
-// nextAdvance returns a channel that is closed when the log has advanced.
-func (l *Log) nextAdvance() <-chan struct{} {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.advanced == nil {
-		l.advanced = make(chan struct{})
-	}
-	return l.advanced
 }
 
 // currentHead returns the newest head whose entries are all in the store.
@@ -288,8 +279,5 @@ func (l *Log) publish(h *head, began int64) {
 	l.head = *h
 	raise(&l.confirmedAt, began)
 	l.isReady.Store(true)
-	if l.advanced != nil {
-		close(l.advanced)
-		l.advanced = nil
-	}
+	l.advanced.Notify()
 }

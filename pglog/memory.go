@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/internal/work"
 )
 
@@ -216,7 +217,7 @@ func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size
 			return nil
 		}
 		m.collect()
-		if !sleep(ctx, roomPause) {
+		if !wait.Sleep(ctx, roomPause) {
 			return context.Cause(ctx)
 		}
 	}

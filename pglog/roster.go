@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -89,14 +90,14 @@ func (n *Node) sendHeartbeats() {
 			n.roster.err = err
 			close(n.roster.failed)
 			stop()
-		case sleep(ctx, failurePause) && !hasFailed && !n.db.isFailing.Load():
+		case wait.Sleep(ctx, failurePause) && !hasFailed && !n.db.isFailing.Load():
 			n.log.Warn("send a heartbeat", "err", err)
 		}
 		hasFailed = err != nil
 	}
 	n.clock.Watch(ctx, beat)
 	// Watch returns at once if the clock is that of a test.
-	for sleep(ctx, heartbeatInterval) {
+	for wait.Sleep(ctx, heartbeatInterval) {
 		_ = n.sendHeartbeat(ctx)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/internal/tenantname"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -83,7 +84,7 @@ func (l *Log) commitTenantChange(ctx context.Context, c store.Command) (store.Ou
 		switch {
 		case errors.Is(err, errLocked), err == nil && revision == 0:
 			// Another node is changing the head, or has changed it.
-			sleep(ctx, failurePause)
+			wait.Sleep(ctx, failurePause)
 		case !isSent, errors.Is(err, errNotCommitted):
 			return store.Outcome{}, commitlog.NotProposed(err)
 		case err != nil:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -58,7 +59,7 @@ func (l *Log) renewTerm() error {
 		if err == nil && revision > 0 || err != nil && !errors.Is(err, errLocked) {
 			return err
 		}
-		if !sleep(ctx, failurePause) {
+		if !wait.Sleep(ctx, failurePause) {
 			return unavailable(errLocked)
 		}
 	}

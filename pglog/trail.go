@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 const (
@@ -76,7 +77,7 @@ func (t *trail) start() {
 
 // repeat calls step until the node closes. It logs the first error of a series.
 func (n *Node) repeat(pause time.Duration, what string, step func(context.Context) error) {
-	for hasFailed := false; sleep(n.running, pause); {
+	for hasFailed := false; wait.Sleep(n.running, pause); {
 		err := step(n.running)
 		if err != nil && !hasFailed && n.running.Err() == nil && !n.db.isFailing.Load() {
 			n.log.Warn(what, "err", err)
@@ -237,7 +238,7 @@ func (t *trail) expire(ctx context.Context) error {
 	for name, size := range map[string]int64{"changes": changesSize, "refused": callsSize} {
 		isCall := name == "refused"
 		// The pause lets the nodes store new records.
-		for hasMore := true; hasMore && n.IsLeader() && sleep(ctx, failurePause); {
+		for hasMore := true; hasMore && n.IsLeader() && wait.Sleep(ctx, failurePause); {
 			if err := n.ask(ctx, scanEach(nil, &hasMore), `SELECT pemba_log.expire_audit($1, $2, $3)`, isCall, keepFrom, size); err != nil {
 				return err
 			}

@@ -114,7 +114,7 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 	if err != nil {
 		return nil, fmt.Errorf("open replica: DecisionSample: %w", err)
 	}
-	config.Tenant, _ = c.Effective(config.Tenant, client.Any())
+	config.Tenant, _ = client.InternalOf(c).Effective(config.Tenant, client.Any())
 	checker, err := check.New(check.Options{MaxCost: cacheBytes})
 	if err != nil {
 		return nil, fmt.Errorf("open replica: %w", err)

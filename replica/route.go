@@ -66,7 +66,7 @@ func (c *counter) sum() (n uint64) {
 // route decides whether the local copy can answer a request with the given tenant and consistency. If
 // so, why is local, d is the copy, and consistency is the request's consistency for package authz.
 func (r *Replica) route(tenant string, asked client.Consistency) (d dataset, consistency authz.Consistency, why reason) {
-	tenant, effective := r.client.Effective(tenant, asked)
+	tenant, effective := client.InternalOf(r.client).Effective(tenant, asked)
 	if tenant != r.config.Tenant {
 		return dataset{}, consistency, otherTenant
 	}
@@ -109,7 +109,7 @@ func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked cl
 			return client.AtLeast(token), nil
 		}
 	}
-	if _, effective := r.client.Effective(tenant, asked); effective != asked || asked == client.AtLeast(asked.Token()) {
+	if _, effective := client.InternalOf(r.client).Effective(tenant, asked); effective != asked || asked == client.AtLeast(asked.Token()) {
 		// Latest satisfies every valid token. But it would hide an invalid one, and that of a lost write
 		// of the client, so let the server check the token.
 		return client.Latest(), ask()

@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/store/backup"
 )
 
@@ -265,9 +266,6 @@ func (b *backups) recordResult(ctx context.Context, claim, result []byte) {
 			return
 		}
 		b.log.Warn("record the result of a scheduled backup", "err", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(b.pace):
-		}
+		wait.Sleep(ctx, b.pace)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
@@ -35,10 +36,7 @@ func cpuProfile(ctx context.Context, d time.Duration) ([]byte, error) {
 		return nil, &authz.Error{Reason: apierr.Overloaded, Message: "another CPU profile is running", Fix: "try again when it has ended", Err: err}
 	}
 	defer work.Suspend(ctx).Resume(ctx)
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
+	wait.Sleep(ctx, d)
 	pprof.StopCPUProfile()
 	if err := ctx.Err(); err != nil {
 		return nil, err

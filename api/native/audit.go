@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/wait"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
@@ -72,9 +73,7 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 		if !r.GetFollow() {
 			return nil
 		}
-		select {
-		case <-time.After(auditPollInterval):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, auditPollInterval) {
 			return ctx.Err()
 		}
 	}

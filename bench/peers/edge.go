@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/results"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system/proc"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -74,9 +75,9 @@ func measureEdge(ctx context.Context, p *publisher, s *results.Section) (err err
 		"from %d callers, in %d rounds of %s in turns. A cell has checks per second, p99, and the processor time for a check.\n\n"+
 		"| node | edge |\n|---:|---:|\n| %s | %s |\n\n"+
 		"Then the node gets %d writes, one after another. After each, a caller asks the edge until it sees the write. A network adds its own delay.\n",
-		formatThousands(float64(population.Size())), edgeCallers, m.rounds, m.duration, onNode.cell(), onEdge.cell(), len(delays))
+		numfmt.Thousands(float64(population.Size())), edgeCallers, m.rounds, m.duration, onNode.cell(), onEdge.cell(), len(delays))
 	s.Figures = []results.Figure{
-		{Name: "tuples", Value: formatThousands(float64(population.Size())), Meaning: "the tuples of the copy"},
+		{Name: "tuples", Value: numfmt.Thousands(float64(population.Size())), Meaning: "the tuples of the copy"},
 		{Name: "rate", Value: roundedCount(onEdge.PerSecond), Meaning: "checks a second on the edge"},
 		{Name: "ratio", Value: formatShare(onEdge.ratio(onNode)), Meaning: "the edge's rate to the node's, as the median of the ratios within a round"},
 		{Name: "p50", Value: roundedTime(delays[len(delays)/2]), Meaning: "the median time from a write's acknowledgment to the edge's first answer with it"},

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/chart"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 // columns returns the names of the systems.
@@ -27,7 +28,7 @@ func (m *matchup) markdown(s setting) string {
 		"In every cell with figures, a sample of the answers agrees with the reference. Repeating questions are %d that were asked before.\n"+
 		"A cell has requests per second, p99, and the processor time of server and database for a request. The other server's best rate is bold.\n"+
 		"A dash replaces the p99 if there were too few requests to know it. %s\n\n",
-		m.versions, formatThousands(float64(s.peerTuples)), matchupCallers, s.rounds, s.duration, repeatedQuestions, m.rival.expiry)
+		m.versions, numfmt.Thousands(float64(s.peerTuples)), matchupCallers, s.rounds, s.duration, repeatedQuestions, m.rival.expiry)
 	fmt.Fprintf(&b, "| | %s |\n|---|%s\n", strings.Join(names, " | "), strings.Repeat("---:|", len(names)))
 	for _, r := range m.rows {
 		b.WriteString(m.line(&r) + "\n")
@@ -148,14 +149,5 @@ func formatRate(v float64) string {
 	if v < 10 {
 		return strconv.FormatFloat(v, 'g', 2, 64)
 	}
-	return formatThousands(v)
-}
-
-// formatThousands formats a number with commas between the thousands.
-func formatThousands(v float64) string {
-	text := strconv.FormatFloat(v, 'f', 0, 64)
-	for i := len(text) - 3; i > 0; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-	return text
+	return numfmt.Thousands(v)
 }

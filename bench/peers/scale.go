@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/results"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system/proc"
 )
 
@@ -94,11 +95,11 @@ func scaleTable(points []scalePoint) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "One node with the workload `iam`. Latency is that of Check over gRPC at %s unique questions a second. Memory is the higher\n"+
 		"of two readings, after the import and after the restart. A restart follows an orderly stop and ends with the first decision.\n\n",
-		formatThousands(scaleRate))
+		numfmt.Thousands(scaleRate))
 	b.WriteString("| tuples | p50 | p99 | memory | restart |\n|---:|---:|---:|---:|---:|\n")
 	for _, p := range points {
 		fmt.Fprintf(&b, "| %s | %s | %s | %s MiB | %.1f s |\n",
-			formatThousands(p.tuples), formatMicros(p.p50), formatMicros(p.p99), formatThousands(p.memory), p.restart)
+			numfmt.Thousands(p.tuples), formatMicros(p.p50), formatMicros(p.p99), numfmt.Thousands(p.memory), p.restart)
 	}
 	return b.String()
 }

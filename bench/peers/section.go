@@ -13,6 +13,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/results"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 // A section is one measurement on the page of results.
@@ -193,7 +194,7 @@ func rounded(v float64) float64 {
 	return v
 }
 
-func roundedCount(v float64) string { return formatThousands(rounded(v)) }
+func roundedCount(v float64) string { return numfmt.Thousands(rounded(v)) }
 
 // roundedTime formats a duration that is given in microseconds.
 func roundedTime(us float64) string {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 // String formats the impact for a human reader:
@@ -73,7 +73,7 @@ func times(n int) string {
 	if n == 1 {
 		return "once"
 	}
-	return graph.Thousands(n) + " times"
+	return numfmt.Thousands(n) + " times"
 }
 
 // write writes one line for each access in the sample, and a last line that counts the others.
@@ -82,7 +82,7 @@ func (a *Accesses) write(out *strings.Builder, sign byte) {
 		fmt.Fprintf(out, "  %c %s %s%s\n", sign, x.Object, x.Subject, x.note(sign))
 	}
 	if more := a.Count - len(a.Sample); more > 0 {
-		fmt.Fprintf(out, "  %c %s more\n", sign, graph.Thousands(more))
+		fmt.Fprintf(out, "  %c %s more\n", sign, numfmt.Thousands(more))
 	}
 }
 
@@ -205,9 +205,9 @@ func (a *Accesses) subjectsText() string {
 	case a.Subjects == 1:
 		return a.Sample[0].Subject.String()
 	case a.SubjectType == "":
-		return graph.Thousands(a.Subjects) + " subjects"
+		return numfmt.Thousands(a.Subjects) + " subjects"
 	}
-	return graph.Thousands(a.Subjects) + " " + Plural(a.SubjectType, "subjects")
+	return numfmt.Thousands(a.Subjects) + " " + Plural(a.SubjectType, "subjects")
 }
 
 // objectsText describes the objects, as in "page:home" or "12 pages". If not every subject is affected on every
@@ -216,7 +216,7 @@ func (a *Accesses) objectsText() string {
 	if a.Objects == 1 {
 		return a.Sample[0].Object.String()
 	}
-	text := graph.Thousands(a.Objects) + " " + Plural(a.Sample[0].Object.Type, "objects")
+	text := numfmt.Thousands(a.Objects) + " " + Plural(a.Sample[0].Object.Type, "objects")
 	if !a.HasWildcard && a.Count < a.Objects*a.Subjects {
 		return "a total of " + text
 	}

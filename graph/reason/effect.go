@@ -7,6 +7,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/impact"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -91,5 +92,5 @@ func describe[T comparable](set map[T]bool, plural string) string {
 			return fmt.Sprint(only)
 		}
 	}
-	return graph.Thousands(len(set)) + " " + plural
+	return numfmt.Thousands(len(set)) + " " + plural
 }

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -160,9 +161,9 @@ func Run(ctx context.Context, g *graph.Graph, v store.View, q *Question, lease g
 	}
 	switch {
 	case errors.Is(err, errFull):
-		b.out.Incomplete = fmt.Sprintf("it stopped%s at the limit of %s", where, count(q.MaxRows, noun))
+		b.out.Incomplete = fmt.Sprintf("it stopped%s at the limit of %s", where, numfmt.Count(q.MaxRows, noun))
 	case err != nil && limited.Err() != nil && ctx.Err() == nil:
-		b.out.Incomplete = fmt.Sprintf("it stopped%s at the time limit, after %s", where, count(len(b.out.Rows)+len(b.out.Subjects), noun))
+		b.out.Incomplete = fmt.Sprintf("it stopped%s at the time limit, after %s", where, numfmt.Count(len(b.out.Rows)+len(b.out.Subjects), noun))
 	case err != nil:
 		return nil, err
 	}

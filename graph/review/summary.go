@@ -8,6 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -193,10 +194,10 @@ func (r *Row) parts() []part {
 
 // text returns the value of l.Text. example is one of the counted objects, and the wildcard if that is among them.
 func (l *Line) text(scope Scope, example tuple.Subject) string {
-	who := graph.Thousands(l.Rows) + " " + impact.Plural(l.Type, "IDs")
+	who := numfmt.Thousands(l.Rows) + " " + impact.Plural(l.Type, "IDs")
 	switch {
 	case scope == OfMany:
-		who = count(l.Rows, "row")
+		who = numfmt.Count(l.Rows, "row")
 	case example.IsWildcard():
 		who = "all " + impact.Plural(l.Type, "subjects")
 	case l.Rows == 1:
@@ -211,12 +212,4 @@ func (l *Line) text(scope Scope, example tuple.Subject) string {
 		return who + " with an unknown decision or path"
 	}
 	return who + " " + l.Via
-}
-
-// count returns a text such as "1 row" or "1,251 rows".
-func count(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return graph.Thousands(n) + " " + noun
 }

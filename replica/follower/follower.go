@@ -18,6 +18,7 @@ import (
 
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -94,8 +95,8 @@ type Follower struct {
 	err error
 	// isFinal is true if further attempts will probably fail with err, too.
 	isFinal bool
-	// changed is closed and replaced on each call of publish.
-	changed chan struct{}
+	// changed is notified on each call of publish.
+	changed wait.Signal
 }
 
 // Start starts to copy a tenant and returns at once. The caller must close the Follower before it closes c.
@@ -111,7 +112,7 @@ func Start(c *client.Client, config Config) *Follower {
 func newFollower(c *client.Client, config Config) *Follower {
 	config.Log = cmp.Or(config.Log, slog.New(slog.DiscardHandler)).With("tenant", config.Tenant)
 	return &Follower{
-		client: c, failFast: c.WithFailFast(true), config: config, changed: make(chan struct{}), readIndexes: readIndexes{wanted: make(chan struct{}, 1)},
+		client: c, failFast: c.WithFailFast(true), config: config, readIndexes: readIndexes{wanted: make(chan struct{}, 1)},
 	}
 }
 
@@ -143,7 +144,7 @@ func (f *Follower) Lost() uint64 { return f.lost.Load() }
 func (f *Follower) Wait(ctx context.Context) error {
 	for {
 		f.mu.Lock()
-		err, isFinal, changed := f.err, f.isFinal, f.changed
+		err, isFinal, changed := f.err, f.isFinal, f.changed.Changed()
 		f.mu.Unlock()
 		switch {
 		case f.Copy() != nil:
@@ -209,8 +210,7 @@ func (f *Follower) publish(c *Copy, err error, isFinal bool) {
 	f.current.Store(c)
 	f.err = err
 	f.isFinal = isFinal
-	close(f.changed)
-	f.changed = make(chan struct{})
+	f.changed.Notify()
 }
 
 // interrupted records why the copy is not being updated. The next answer to a ping clears the error.

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 // ErrTooLarge is wrapped by the error of a Follower whose copy does not fit into its Memory.
@@ -39,12 +41,5 @@ func (m *Memory) resize(held *int64, size int64) (room int64, err error) {
 }
 
 func (m *Memory) tooLarge(size, room int64) error {
-	return fmt.Errorf("%w: it needs about %s, but there is room for only %s; %s", ErrTooLarge, formatBytes(size), formatBytes(room), m.Fix)
-}
-
-func formatBytes(n int64) string {
-	if n < 1<<20 {
-		return fmt.Sprintf("%d bytes", n)
-	}
-	return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
+	return fmt.Errorf("%w: it needs about %s, but there is room for only %s; %s", ErrTooLarge, numfmt.Bytes(size), numfmt.Bytes(room), m.Fix)
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/proto/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
@@ -70,7 +71,7 @@ func (r *readIndexes) send(ctx context.Context, ask func(context.Context) (lates
 
 // askReadIndex asks each node once, so that the callers learn at once that the cluster is down.
 func (f *Follower) askReadIndex(ctx context.Context) (latest, error) {
-	token, now, err := f.failFast.ReadIndex(ctx, f.config.Tenant)
+	token, now, err := client.InternalOf(f.failFast).ReadIndex(ctx, f.config.Tenant)
 	if err != nil {
 		return latest{}, err
 	}

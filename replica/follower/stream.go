@@ -54,7 +54,7 @@ func (s *stream) consume(ctx context.Context) error {
 		request.Permissions = append(request.Permissions, p.Type+"#"+p.Name)
 	}
 	slices.Sort(request.Permissions)
-	for part, err := range f.client.Replicate(ctx, request) {
+	for part, err := range client.InternalOf(f.client).Replicate(ctx, request) {
 		if err != nil {
 			return err
 		}

@@ -102,7 +102,7 @@ func (d *goDriver) edge(args []string) (string, error) {
 
 // expand DOCUMENT expands view through the client's general call.
 func (d *goDriver) expand(args []string) (string, error) {
-	tenant, _ := d.client.Effective("", client.Any())
+	tenant, _ := client.InternalOf(d.client).Effective("", client.Any())
 	request := &pb.ExpandRequest{Tenant: tenant, Object: &pb.Object{Type: "document", Id: args[0]}, Permission: "view"}
 	_, err := pb.NewPermissionServiceClient(d.client.RetryingConn()).Expand(d.ctx, request)
 	return "ok", err

@@ -64,7 +64,7 @@ func ask(t testing.TB, text string) client.CheckRequest {
 // prefer makes c try the server with the given address first.
 func prefer(c *client.Client, addr string) {
 	for c.PreferredAddr() != addr {
-		c.PreferNext()
+		client.InternalOf(c).PreferNext()
 	}
 }
 

@@ -15,7 +15,7 @@ func TestCopy_MeasuresItsAgeRarely(t *testing.T) {
 	c := dial(t, client.Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}})
 	const pingInterval = time.Second
 	var first time.Time
-	for part, err := range c.Replicate(within(t, time.Minute), client.ReplicateRequest{}) {
+	for part, err := range client.InternalOf(c).Replicate(within(t, time.Minute), client.ReplicateRequest{}) {
 		switch {
 		case err != nil:
 			t.Fatal(err)

@@ -19,13 +19,13 @@ func TestClient_ReadsItsOwnWrites(t *testing.T) {
 	}
 	revocation := []client.Update{{Op: client.Delete, Tuple: parse(t, "doc:0#viewer@user:ann")}}
 	result, err := c.Write(t.Context(), client.WriteRequest{Tenant: "default", Updates: revocation})
-	if _, at := c.Effective("", client.Consistency{}); err != nil || at != client.AtLeast(result.Token) {
+	if _, at := client.InternalOf(c).Effective("", client.Consistency{}); err != nil || at != client.AtLeast(result.Token) {
 		t.Errorf("after a write that names the default tenant (%v), it is read at %v", err, at)
 	}
-	if _, at := c.Effective("other", client.Consistency{}); at != (client.Consistency{}) {
+	if _, at := client.InternalOf(c).Effective("other", client.Consistency{}); at != (client.Consistency{}) {
 		t.Errorf("another tenant is read at %v", at)
 	}
-	if _, at := c.Effective("", client.Any()); at != client.Any() {
+	if _, at := client.InternalOf(c).Effective("", client.Any()); at != client.Any() {
 		t.Errorf("any is read at %v", at)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/store/backup"
@@ -28,7 +29,7 @@ type backupContent struct {
 // backUp takes a backup of a random node, restores it in memory and records the result. It repeats
 // this until ctx ends.
 func (c *client) backUp(ctx context.Context) {
-	for pause(ctx, 300*time.Millisecond) {
+	for wait.Sleep(ctx, 300*time.Millisecond) {
 		n := c.anyNode()
 		a := &backupContent{operation: operation{client: c.number, node: n.name(), call: c.history.now()}}
 		data, err := c.receiveBackup(ctx, n)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -121,7 +122,7 @@ func (c *client) write(ctx context.Context, updates ...*pb.Update) *write {
 			w.abandoned = true
 			return w
 		}
-		if !pause(ctx, time.Duration(20+c.rand.IntN(100))*time.Millisecond) {
+		if !wait.Sleep(ctx, time.Duration(20+c.rand.IntN(100))*time.Millisecond) {
 			return w
 		}
 	}

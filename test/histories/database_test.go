@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/test/pgtest"
 )
 
@@ -99,7 +100,7 @@ var databaseFaults = []struct {
 // injectEach injects every fault once, unless ctx ends first.
 func (m *databaseNemesis) injectEach(ctx context.Context) {
 	for _, i := range m.rand.Perm(len(databaseFaults)) {
-		if !pause(ctx, m.pauseLength()) {
+		if !wait.Sleep(ctx, m.pauseLength()) {
 			return
 		}
 		m.logf("database: %s", databaseFaults[i].name)
@@ -112,8 +113,8 @@ func (m *databaseNemesis) anyProxy() *pgtest.Proxy { return m.proxies[m.rand.Int
 // cutCommits loses writes of registers or their answers, or lets them commit after their node has given up.
 func (m *databaseNemesis) cutCommits(ctx context.Context) {
 	for range 9 {
-		wait, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
-		caught := m.anyProxy().Intercept(wait, "register")
+		limited, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+		caught := m.anyProxy().Intercept(limited, "register")
 		select {
 		case r := <-caught:
 			m.cutCommit(ctx, r)
@@ -134,7 +135,7 @@ func (m *databaseNemesis) cutCommit(ctx context.Context, r *pgtest.Request) {
 		loseAnswer(r)
 	case 2:
 		r.Disconnect()
-		pause(ctx, m.randomDuration(0, 200))
+		wait.Sleep(ctx, m.randomDuration(0, 200))
 		r.Deliver()
 	}
 }
@@ -160,7 +161,7 @@ func (m *databaseNemesis) pausePrimary(ctx context.Context) {
 func (m *databaseNemesis) cancelWaitsOf(ctx context.Context, server *pgtest.Server) {
 	for range 3 + m.rand.IntN(8) {
 		server.CancelWaits(m.t)
-		pause(ctx, m.randomDuration(0, 60))
+		wait.Sleep(ctx, m.randomDuration(0, 60))
 	}
 }
 
@@ -174,7 +175,7 @@ func (m *databaseNemesis) cancelWaitsAndAttach(ctx context.Context) {
 // although no standby has them. Half of the time, a failover then loses them.
 func (m *databaseNemesis) crashPrimary(ctx context.Context) {
 	m.group.Detach(m.t)
-	pause(ctx, m.randomDuration(50, 200))
+	wait.Sleep(ctx, m.randomDuration(50, 200))
 	m.group.Primary.Restart(m.t)
 	m.hold(ctx)
 	if m.rand.IntN(2) == 0 {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 	"github.com/pemba-authz/pemba/test/testcerts"
@@ -40,7 +41,7 @@ func TestDatabaseHistory_SharedServer(t *testing.T) {
 		}
 		for range 2 {
 			s.withRival(ctx, func() {
-				pause(ctx, 2*time.Second)
+				wait.Sleep(ctx, 2*time.Second)
 				requireWrites("rival")
 			})
 			s.rotate()
@@ -90,7 +91,7 @@ func (s *sharedServer) withRival(ctx context.Context, f func()) {
 	defer gotPlace()
 	rival.Go(func() {
 		var held []*pgx.Conn
-		for pause(ctx, 10*time.Millisecond) {
+		for wait.Sleep(ctx, 10*time.Millisecond) {
 			if conn, err := pgx.Connect(ctx, s.db.AppURL); err == nil {
 				held = append(held, conn)
 				gotPlace()
@@ -103,7 +104,7 @@ func (s *sharedServer) withRival(ctx context.Context, f func()) {
 	// A node may be faster than the rival to take the place that becomes free.
 	harness.Eventually(s.t, "the rival has a connection", func() bool {
 		s.terminate("LIMIT 1")
-		return !pause(hasPlace, 500*time.Millisecond)
+		return !wait.Sleep(hasPlace, 500*time.Millisecond)
 	})
 	f()
 }

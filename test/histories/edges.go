@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/test/freeport"
 )
 
@@ -103,7 +104,7 @@ type cable struct {
 
 func (c cable) Write(b []byte) (int, error) {
 	for c.edge.isCut.Load() {
-		pause(context.Background(), 5*time.Millisecond)
+		wait.Sleep(context.Background(), 5*time.Millisecond)
 	}
 	return c.to.Write(b)
 }
@@ -138,19 +139,19 @@ func (r *run) harmEdge(ctx context.Context, e *edge, random *rand.Rand) error {
 		func() error { return errors.Join(e.kill(), e.start(r.program.path, e.args, nil)) },
 		func() error {
 			err := e.signal(syscall.SIGSTOP, false)
-			pause(ctx, length)
+			wait.Sleep(ctx, length)
 			return errors.Join(err, e.signal(syscall.SIGCONT, false))
 		},
 		func() error {
 			e.isCut.Store(true)
 			defer e.isCut.Store(false)
-			pause(ctx, length)
+			wait.Sleep(ctx, length)
 			return nil
 		},
 	}
 	for {
 		for _, i := range random.Perm(len(faults)) {
-			if !pause(ctx, time.Duration(500+random.IntN(1000))*time.Millisecond) {
+			if !wait.Sleep(ctx, time.Duration(500+random.IntN(1000))*time.Millisecond) {
 				return nil
 			}
 			if why := e.unexpectedExit(); why != "" {

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
 )
@@ -104,7 +105,7 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResul
 	}
 
 	// End the leader after a second of normal load, and wait for the first write that follows.
-	pause(ctx, time.Second)
+	wait.Sleep(ctx, time.Second)
 	lost.Store(int64(r.history.now()))
 	if err := leader.signal(sig, true); err != nil {
 		return result, err
@@ -115,7 +116,7 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResul
 	case <-ctx.Done():
 		return result, fmt.Errorf("writes do not resume: %w", ctx.Err())
 	}
-	pause(ctx, time.Second)
+	wait.Sleep(ctx, time.Second)
 	stop()
 	wg.Wait()
 	leader.end(nodeTimeout)
@@ -141,7 +142,7 @@ func (c *client) writeUntilLost(ctx context.Context, lost *atomic.Int64, first c
 // and the errors of those that failed.
 func (c *client) readAny(ctx context.Context, n *node) (reads int, failed []string) {
 	q := randomQuestion(c.rand)
-	for pause(ctx, 2*time.Millisecond) {
+	for wait.Sleep(ctx, 2*time.Millisecond) {
 		attempt, cancel := context.WithTimeout(context.WithoutCancel(ctx), attemptTimeout)
 		_, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(attempt, &pb.CheckRequest{
 			Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(q.Subjects[0]),

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/wait"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -216,7 +217,7 @@ func (w *iamWorld) changes() []iamChange {
 // change the same facts. A failed request is retried on a random node with the same idempotency key.
 func (r *iamRun) changeFacts(ctx context.Context, c *client, changes []iamChange) {
 	known := r.base.rev
-	for pause(ctx, time.Duration(c.rand.IntN(30))*time.Millisecond) {
+	for wait.Sleep(ctx, time.Duration(c.rand.IntN(30))*time.Millisecond) {
 		change := changes[c.rand.IntN(len(changes))]
 		value := c.rand.IntN(5) < 2
 		change.fact.begin(known, value)
@@ -238,7 +239,7 @@ func (r *iamRun) changeFacts(ctx context.Context, c *client, changes []iamChange
 				break
 			}
 			first = false
-			if !pause(ctx, 50*time.Millisecond) {
+			if !wait.Sleep(ctx, 50*time.Millisecond) {
 				return
 			}
 		}
@@ -272,7 +273,7 @@ func (r *iamRun) sendChange(ctx context.Context, c *client, n *node, change iamC
 // records the answers until ctx ends.
 func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 	w := &r.world
-	for pause(ctx, time.Millisecond) {
+	for wait.Sleep(ctx, time.Millisecond) {
 		// Ask about a predefined role of one of the first three accounts, or sometimes about a permission
 		// of the custom role, which only the last account has.
 		q := iamAnswer{account: w.accounts[c.rand.IntN(3)], name: iamRoles[c.rand.IntN(2)], folder: w.folders[c.rand.IntN(2)]}

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // nemesis injects faults into a cluster, one after another. Not safe for concurrent
@@ -138,7 +140,7 @@ func selectFaults(c *cluster, names ...string) []fault {
 // injectFaults injects random faults from some, one at a time, until ctx ends. It undoes the last
 // fault before it returns.
 func (m *nemesis) injectFaults(ctx context.Context, candidates []fault) error {
-	for len(candidates) > 0 && pause(ctx, m.pauseLength()) {
+	for len(candidates) > 0 && wait.Sleep(ctx, m.pauseLength()) {
 		if err := m.inject(ctx, candidates[m.rand.IntN(len(candidates))]); err != nil {
 			return err
 		}
@@ -182,7 +184,7 @@ func (m *nemesis) hold(ctx context.Context) {
 	if m.rapid {
 		hi = 1500
 	}
-	pause(ctx, m.randomDuration(300, hi))
+	wait.Sleep(ctx, m.randomDuration(300, hi))
 }
 
 // killFor kills n and restarts it after a while.
@@ -340,7 +342,7 @@ func (m *nemesis) cutPair(ctx context.Context, n *node) error {
 // cutPairLong separates n from a random other node for about 20 seconds, which is twice the
 // staleness limit of consistency "any".
 func (m *nemesis) cutPairLong(ctx context.Context, n *node) error {
-	return m.cutWhile(func() { pause(ctx, m.randomDuration(18_000, 22_000)) }, m.randomPairCuts(n)...)
+	return m.cutWhile(func() { wait.Sleep(ctx, m.randomDuration(18_000, 22_000)) }, m.randomPairCuts(n)...)
 }
 
 // randomPairCuts returns the cuts between n and a random other node.
@@ -370,7 +372,7 @@ func (m *nemesis) freeze(ctx context.Context, n *node) error {
 	if err := n.signal(syscall.SIGSTOP, false); err != nil {
 		return err
 	}
-	pause(ctx, m.randomDuration(11_000, 14_000))
+	wait.Sleep(ctx, m.randomDuration(11_000, 14_000))
 	one, rest := []int{n.index}, m.otherIndexes(n)
 	err := errors.Join(m.cluster.net.cut(one, rest), m.cluster.net.cut(rest, one), n.signal(syscall.SIGCONT, false))
 	m.hold(ctx)

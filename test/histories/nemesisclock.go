@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
@@ -61,7 +62,7 @@ func (m *nemesis) slewClock(ctx context.Context, n *node) error {
 	gained, _ := time.ParseDuration(string(text))
 	behind := m.randomDuration(100, int(maxClockError.Milliseconds()))
 	err := m.enableFault(n, "clock", (-behind).String())
-	for steps := m.randomDuration(1000, 8000) / interval; steps > 0 && behind > 0 && pause(ctx, interval); steps-- {
+	for steps := m.randomDuration(1000, 8000) / interval; steps > 0 && behind > 0 && wait.Sleep(ctx, interval); steps-- {
 		behind -= interval / slewRate
 		gained += interval / slewRate
 		err = errors.Join(err, m.enableFault(n, "clock", (-behind).String()), m.enableFault(n, "mono", gained.String()))
@@ -79,7 +80,7 @@ func (m *nemesis) leapClocks(ctx context.Context, n *node) error {
 	gained += 24 * time.Hour
 	grants := m.grantBriefly(detached)
 	err := m.enableFault(n, "leap", gained.String())
-	pause(detached, clockJumpTime)
+	wait.Sleep(detached, clockJumpTime)
 	revoked := m.revoke(detached, grants)
 	m.hold(ctx)
 	err = errors.Join(err, m.enableFault(n, "leap-repair", (-gained).String()), m.awaitRightTime(detached), m.transfer(detached, n))
@@ -96,7 +97,7 @@ func (m *nemesis) shiftClocks(ctx context.Context, indexes []int, jump time.Dura
 	for _, i := range indexes {
 		err = errors.Join(err, m.enableFault(m.cluster.nodes[i], "clock", jump.String()))
 	}
-	pause(detached, clockJumpTime)
+	wait.Sleep(detached, clockJumpTime)
 	revoked := m.revoke(detached, grants)
 	m.hold(ctx)
 	for _, n := range m.cluster.nodes {
@@ -132,7 +133,7 @@ func (m *nemesis) awaitRightTime(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*nodeTimeout)
 	defer cancel()
 	// The nodes read their control files only now and then.
-	pause(ctx, 50*time.Millisecond)
+	wait.Sleep(ctx, 50*time.Millisecond)
 	for _, n := range m.cluster.nodes {
 		var ahead time.Duration
 		err := retryUntil(ctx, func() (err error) {

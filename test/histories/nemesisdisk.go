@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // enableFault turns on the named hook of package faulty in n, by creating a file in n's control
@@ -46,7 +48,7 @@ func (m *nemesis) slowNetwork(ctx context.Context, n *node) error {
 		}
 	}
 	// Wait long enough for one or two elections.
-	pause(ctx, m.randomDuration(4000, 10_000))
+	wait.Sleep(ctx, m.randomDuration(4000, 10_000))
 	var err error
 	for _, o := range m.cluster.nodes {
 		name, _ := control(o)
@@ -71,7 +73,7 @@ func (m *nemesis) breakDisk(ctx context.Context, n *node) error {
 
 // restartIfExited restarts n if its process has ended.
 func (m *nemesis) restartIfExited(n *node) error {
-	pause(context.Background(), exitDelay)
+	wait.Sleep(context.Background(), exitDelay)
 	if !n.hasExited() {
 		n.expectNoExit()
 		return nil

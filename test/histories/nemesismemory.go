@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
@@ -72,19 +73,19 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 		return err
 	}
 
-	wait, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	healing, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(healTimeout, cancel) })
 	defer stop()
-	pause(wait, flipDelay)
+	wait.Sleep(healing, flipDelay)
 	if err := m.disableFault(n, "flip"); err != nil {
 		return err
 	}
 	var disagreement error
-	for wait.Err() == nil {
-		err := c.checkAgreement(wait, doc)
+	for healing.Err() == nil {
+		err := c.checkAgreement(healing, doc)
 		// A node may exit a moment after it has reported its hash.
-		if !pause(wait, exitDelay) {
+		if !wait.Sleep(healing, exitDelay) {
 			break
 		}
 		i := slices.IndexFunc(suspects, (*node).hasExited)
@@ -97,7 +98,7 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 		}
 		disagreement = err
 	}
-	return fmt.Errorf("flipped bit: the cluster has not healed: %w", errors.Join(disagreement, wait.Err()))
+	return fmt.Errorf("flipped bit: the cluster has not healed: %w", errors.Join(disagreement, healing.Err()))
 }
 
 // restartOrReplace brings back a node that has exited after a flipped bit of the given kind. Wrong data

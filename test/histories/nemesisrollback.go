@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // rollBack copies the data directory of n, lets n run for a while, and restarts it from the copy. If the
@@ -30,7 +32,7 @@ func (m *nemesis) rollBack(ctx context.Context, n *node) (err error) {
 		return err
 	}
 	m.hold(ctx)
-	pause(ctx, m.randomDuration(500, 1500))
+	wait.Sleep(ctx, m.randomDuration(500, 1500))
 	if err := n.kill(); err != nil {
 		return err
 	}
@@ -47,7 +49,7 @@ func (m *nemesis) rollBack(ctx context.Context, n *node) (err error) {
 	if err := m.awaitReadyOrExit(n); err != nil {
 		return err
 	}
-	pause(context.Background(), exitDelay)
+	wait.Sleep(context.Background(), exitDelay)
 	return m.replaceIfStopped(n)
 }
 

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"syscall"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // hangDisk makes the synced writes of n hang for a while.
@@ -15,14 +17,14 @@ func (m *nemesis) hangDisk(ctx context.Context, n *node) error {
 	if err := m.enableFault(n, "hang", ""); err != nil {
 		return err
 	}
-	pause(ctx, m.randomDuration(1000, 6000))
+	wait.Sleep(ctx, m.randomDuration(1000, 6000))
 	return m.disableFault(n, "hang")
 }
 
 // hangAllDisks makes the synced writes of all nodes hang for a while.
 func (m *nemesis) hangAllDisks(ctx context.Context, _ *node) error {
 	return m.stallWhile(func() error {
-		pause(ctx, m.randomDuration(1000, 6000))
+		wait.Sleep(ctx, m.randomDuration(1000, 6000))
 		return nil
 	})
 }
@@ -35,7 +37,7 @@ func (m *nemesis) requireReadsInAStall(ctx context.Context, _ *node) error {
 		return nil
 	}
 	return m.stallWhile(func() (err error) {
-		pause(ctx, 50*time.Second)
+		wait.Sleep(ctx, 50*time.Second)
 		for _, n := range m.cluster.nodes {
 			if _, err = m.timeAhead(ctx, n); err == nil {
 				return nil
@@ -63,11 +65,11 @@ func (m *nemesis) stallWhile(f func() error) error {
 func (m *nemesis) freezeAll(ctx context.Context, _ *node) error {
 	var err error
 	// forAll calls f for each node, and then waits.
-	forAll := func(f func(*node) error, wait time.Duration) {
+	forAll := func(f func(*node) error, d time.Duration) {
 		for _, n := range m.cluster.nodes {
 			err = errors.Join(err, f(n))
 		}
-		pause(context.WithoutCancel(ctx), wait)
+		wait.Sleep(context.WithoutCancel(ctx), d)
 	}
 	forAll(func(n *node) error { return m.enableFault(n, "hang", "") }, 300*time.Millisecond)
 	forAll(func(n *node) error { return n.signal(syscall.SIGSTOP, false) }, 32*time.Second)

@@ -18,6 +18,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // A program is a built pemba binary.
@@ -237,18 +239,6 @@ func (n *node) tail(lines int) string {
 // wipe removes the data directory.
 func (n *node) wipe() error { return os.RemoveAll(n.sandbox.path(n.dataDir())) }
 
-// pause waits for d and reports whether ctx is still active.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
-
 // retryUntil calls f every few milliseconds until it returns nil. When ctx ends, it
 // returns f's last error.
 func retryUntil(ctx context.Context, f func() error) error {
@@ -257,7 +247,7 @@ func retryUntil(ctx context.Context, f func() error) error {
 		if err == nil {
 			return nil
 		}
-		if !pause(ctx, 20*time.Millisecond) {
+		if !wait.Sleep(ctx, 20*time.Millisecond) {
 			return errors.Join(err, ctx.Err())
 		}
 	}

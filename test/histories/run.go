@@ -17,6 +17,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
@@ -238,7 +239,7 @@ func (r *run) injectFaults(ctx context.Context) error {
 
 // watchExits ends the run if a process ends unexpectedly.
 func (r *run) watchExits(ctx context.Context, cancel func()) {
-	for pause(ctx, 50*time.Millisecond) {
+	for wait.Sleep(ctx, 50*time.Millisecond) {
 		for _, n := range r.cluster.nodes {
 			if why := n.unexpectedExit(); why != "" {
 				r.history.violation("%s", why)

@@ -16,6 +16,8 @@ import (
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // spiceDBRun is a cluster with clients of SpiceDB's API, which has no request IDs.
@@ -121,7 +123,7 @@ func (r *spiceDBRun) create(ctx context.Context, random *rand.Rand, id string) {
 		},
 	}}}
 	var earlier []error
-	for wasCutOff := false; ; pause(ctx, 10*time.Millisecond) {
+	for wasCutOff := false; ; wait.Sleep(ctx, 10*time.Millisecond) {
 		i := random.IntN(len(r.lives))
 		life := r.lives[i].Load()
 		if life%2 == 1 && ctx.Err() == nil {

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	pemba "github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/wait"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
@@ -99,7 +100,7 @@ func (s *syncSite) disturb(ctx context.Context, faults []syncFault, limit time.D
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	for !isOver() && pause(ctx, 20*time.Millisecond) {
+	for !isOver() && wait.Sleep(ctx, 20*time.Millisecond) {
 	}
 	for _, heal := range slices.Backward(heals) {
 		heal()
@@ -143,7 +144,7 @@ func TestSync_RevisionsAreSnapshots(t *testing.T) {
 	for time.Now().Before(end) && !t.Failed() {
 		s.disturb(ctx, randomSyncFaults(rng), 50*time.Millisecond<<rng.IntN(8), progress())
 		harness.Eventually(t, "revocations after the faults", progress())
-		pause(ctx, time.Duration(rng.IntN(1000))*time.Millisecond)
+		wait.Sleep(ctx, time.Duration(rng.IntN(1000))*time.Millisecond)
 	}
 	harness.Eventually(t, "long transactions and truncations", func() bool { return counts.long.Load() > 0 && counts.truncations.Load() > 0 })
 	stop()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	pemba "github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/pgtest"
 )
@@ -218,7 +219,7 @@ func (s *migratedSite) state() pemba.Sync {
 
 // awaitLate waits for a minute, after which the list and the status of the cluster must say that the sync is late, and why.
 func (s *migratedSite) awaitLate() {
-	pause(s.t.Context(), time.Minute)
+	wait.Sleep(s.t.Context(), time.Minute)
 	for _, command := range [][]string{{"sync", "list"}, {"cluster", "status"}} {
 		// The exit status of the second command is 1.
 		out, _ := s.command(command...).CombinedOutput()

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	pemba "github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -80,7 +81,7 @@ type syncCounts struct{ short, long, truncations, revocations atomic.Int64 }
 // changeRandomly commits random transactions until ctx ends. Many of them fail, because of locks and faults.
 func (w *syncWorker) changeRandomly(ctx context.Context, rng *rand.Rand, counts *syncCounts) {
 	defer w.close()
-	for pause(ctx, time.Duration(rng.IntN(30))*time.Millisecond) {
+	for wait.Sleep(ctx, time.Duration(rng.IntN(30))*time.Millisecond) {
 		var statements []string
 		for range 1 + rng.IntN(4) {
 			statements = append(statements, randomStatement(rng))
@@ -111,7 +112,7 @@ func (w *syncWorker) revokeRepeatedly(ctx context.Context, rng *rand.Rand, count
 	const grant = `INSERT INTO users VALUES (99, 0) ON CONFLICT (id) DO UPDATE SET disabled = 0;
 		INSERT INTO docs VALUES (99, 99, 0) ON CONFLICT DO NOTHING; INSERT INTO memberships VALUES (99, 99) ON CONFLICT DO NOTHING`
 	revocations := []string{"UPDATE users SET disabled = 1 WHERE id = 99", "DELETE FROM memberships WHERE user_id = 99", "DELETE FROM docs WHERE id = 99"}
-	for pause(ctx, 10*time.Millisecond) {
+	for wait.Sleep(ctx, 10*time.Millisecond) {
 		// A TRUNCATE of another worker may take the access away early, so a grant need not be visible.
 		wasAllowed, _ := w.commitAndAsk(ctx, grant)
 		revocation := revocations[rng.IntN(len(revocations))]

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
@@ -138,7 +139,7 @@ func (c *client) retryChange(ctx context.Context, action string, f func(ctx cont
 		c.expect(action, n, err)
 		o, _ := outcomeOf(err)
 		maybeApplied = maybeApplied || o == unknown
-		if !pause(ctx, time.Duration(20+c.rand.IntN(100))*time.Millisecond) {
+		if !wait.Sleep(ctx, time.Duration(20+c.rand.IntN(100))*time.Millisecond) {
 			if maybeApplied {
 				return unknown
 			}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/wait"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -92,7 +93,7 @@ func (r *run) upgradeAndReturn(ctx context.Context, from, to version) error {
 				return err
 			}
 		}
-		pause(ctx, settleFor)
+		wait.Sleep(ctx, settleFor)
 	}
 	if now, err := r.holdLevel(ctx, first, true); err != nil || now != level {
 		return fmt.Errorf("the level was held at %d and is %d: %w", level, now, err)
@@ -110,7 +111,7 @@ func (r *run) upgradeAndReturn(ctx context.Context, from, to version) error {
 	if err := r.useNewFeature(ctx, first); err != nil {
 		return fmt.Errorf("use the new feature after the level has risen: %w", err)
 	}
-	pause(ctx, settleFor)
+	wait.Sleep(ctx, settleFor)
 	return nil
 }
 
@@ -156,7 +157,7 @@ func (r *run) replace(ctx context.Context, n *node, v version) error {
 	if err := retryUntil(ctx, func() error { return r.cluster.checkHealthy(ctx) }); err != nil {
 		return fmt.Errorf("after the start of %s with %s: %w\n%s", n.name(), v.path, err, n.tail(20))
 	}
-	pause(ctx, workFor)
+	wait.Sleep(ctx, workFor)
 	return nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/wait"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/tuple"
@@ -22,7 +23,7 @@ const thinkTime = 15 * time.Millisecond
 
 // think pauses for a random time and reports whether ctx is still active.
 func (c *client) think(ctx context.Context) bool {
-	return pause(ctx, time.Duration(c.rand.Int64N(int64(2*thinkTime))))
+	return wait.Sleep(ctx, time.Duration(c.rand.Int64N(int64(2*thinkTime))))
 }
 
 // setRegisters writes or deletes one or two registers at a time until ctx ends. No two writes use
@@ -110,7 +111,7 @@ func (c *client) askQuestions(ctx context.Context) {
 // askConstantly sends checks at consistency "any" to n until ctx ends. It continues while n cannot
 // answer, so that a check is already waiting at the moment when n recovers.
 func (c *client) askConstantly(ctx context.Context, n *node) {
-	for pause(ctx, time.Duration(c.rand.Int64N(int64(20*time.Millisecond)))) {
+	for wait.Sleep(ctx, time.Duration(c.rand.Int64N(int64(20*time.Millisecond)))) {
 		_, _ = c.ask(ctx, n, randomQuestion(c.rand), anyLevel, token{})
 	}
 }
@@ -245,7 +246,7 @@ func (c *client) watch(ctx context.Context, name string, t token, end uint64, no
 			return nil
 		}
 		c.expect("watch", n, err)
-		if !pause(ctx, time.Duration(c.rand.IntN(100))*time.Millisecond) {
+		if !wait.Sleep(ctx, time.Duration(c.rand.IntN(100))*time.Millisecond) {
 			return err
 		}
 		f.moves++
@@ -296,7 +297,7 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 
 // pollStatus records the status of every node ten times a second until ctx ends.
 func (c *client) pollStatus(ctx context.Context) {
-	for pause(ctx, 100*time.Millisecond) {
+	for wait.Sleep(ctx, 100*time.Millisecond) {
 		var wg sync.WaitGroup
 		for _, n := range c.cluster.nodes {
 			wg.Go(func() {

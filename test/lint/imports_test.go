@@ -91,15 +91,20 @@ var plan = []row{
 	{"client", 8, []string{"proto", "tuple"}},
 	{"internal/pgconnect", 1, []string{"internal/system"}},
 	{"proto/tuplepb", 0, []string{"proto", "tuple"}},
-	{"proto/apierr", 0, nil}, // every package may import it
+	{"proto/apierr", 0, nil},
 	{"proto/consistencytoken", 0, nil},
 	{"proto", 0, nil},
+	{"internal/numfmt", 0, nil},
+	{"internal/wait", 0, nil},
 	{"internal/work", 0, nil},
-	{"internal/tenantname", 0, nil}, // every package may import it
+	{"internal/tenantname", 0, nil},
 	{"internal/telemetry", 0, nil},
 	{"internal/system", 0, nil},
 	{"test", testFloor, []string{everything}},
 }
+
+// common lists the packages that every package may import.
+var common = []string{"internal/numfmt", "internal/system/faulty", "internal/tenantname", "internal/wait", "proto/apierr"}
 
 // testFloor is the floor of test helpers. The tests of every package may import them.
 const testFloor = 10
@@ -226,7 +231,7 @@ func TestImports_KeepLibrariesAtHome(t *testing.T) {
 // Tests may also import the packages on lower floors and the test helpers. The tests of the packages in
 // wholeNodeTests may also import package server and each other.
 func mayImport(f goFile, from row, dir string) bool {
-	if within(dir, []string{f.dir, from.dir}) || dir == "internal/system/faulty" || dir == "internal/tenantname" || dir == "proto/apierr" {
+	if within(dir, []string{f.dir, from.dir}) || slices.Contains(common, dir) {
 		return true
 	}
 	to, ok := rowOf(dir)
@@ -242,7 +247,8 @@ func mayImport(f goFile, from row, dir string) bool {
 	if slices.Contains(from.may, everything) && to.floor <= from.floor && !within(to.dir, []string{"cmd"}) {
 		return true
 	}
-	return within(dir, from.may)
+	// A folder can contain packages of higher floors, such as iam/iamclient. Listing the folder does not allow those.
+	return slices.Contains(from.may, dir) || (within(dir, from.may) && to.floor <= from.floor)
 }
 
 func rowOf(dir string) (row, bool) {
@@ -266,6 +272,7 @@ func TestMayImport_AppliesTheTable(t *testing.T) {
 		want    bool
 	}{
 		{"check", "graph", false, true},
+		{"api/native", "iam/iamclient", false, false},
 		{"check", "cluster", false, false},
 		{"check", "cluster", true, false},
 		{"graph", "authz", true, false},

@@ -23,7 +23,7 @@ func TestLayout_PackageMainIsSmall(t *testing.T) {
 }
 
 func TestLayout_HasFewTopLevelFolders(t *testing.T) {
-	const limit = 29
+	const limit = 26
 	// The function sources skips the folder tools, so add it here.
 	folders := map[string]bool{"tools": true}
 	sources(t, func(path string) {

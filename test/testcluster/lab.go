@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // errNoLink is returned when a node cannot reach another one.
@@ -31,14 +32,14 @@ type Lab struct {
 	transports map[string]*raft.InmemTransport // the Raft transports of the running nodes
 	disks      map[string]*disk                // the disks of all nodes that were ever started
 	cuts       map[string]bool                 // true for nodes that are disconnected
-	changed    chan struct{}                   // closed and replaced whenever a link changes
+	changed    wait.Signal                     // notified whenever a link changes
 }
 
 // New returns a lab without nodes.
 func New() *Lab {
 	return &Lab{
 		services: map[string]*cluster.Service{}, transports: map[string]*raft.InmemTransport{}, disks: map[string]*disk{},
-		cuts: map[string]bool{}, changed: make(chan struct{}),
+		cuts: map[string]bool{},
 	}
 }
 
@@ -102,20 +103,19 @@ func (l *Lab) connectLocked() {
 			}
 		}
 	}
-	close(l.changed)
-	l.changed = make(chan struct{})
+	l.changed.Notify()
 }
 
 // reach returns the service of the node to, or errNoLink if the node from cannot reach it. It also
 // returns a channel that is closed when any link changes.
-func (l *Lab) reach(from, to string) (*cluster.Service, chan struct{}, error) {
+func (l *Lab) reach(from, to string) (*cluster.Service, <-chan struct{}, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	s := l.services[to]
 	if s == nil || l.cuts[from] || l.cuts[to] {
-		return nil, l.changed, fmt.Errorf("%s to %s: %w", from, to, errNoLink)
+		return nil, l.changed.Changed(), fmt.Errorf("%s to %s: %w", from, to, errNoLink)
 	}
-	return s, l.changed, nil
+	return s, l.changed.Changed(), nil
 }
 
 // serve makes s the service of the node id. If s is nil, the node stops serving.

@@ -12,9 +12,10 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 // limitReference returns the page of limits, with the values of the constants that the code enforces.
@@ -155,18 +156,11 @@ func formatConstant(c *types.Const, unit string) string {
 	case c.Type().String() == "time.Duration":
 		scales = timeScales
 	default:
-		return withCommas(n)
+		return numfmt.Thousands(n)
 	}
 	s := scales[slices.IndexFunc(scales, func(s scale) bool { return n%s.size == 0 })]
 	if n == s.size {
 		return "1 " + s.singular
 	}
-	return withCommas(n/s.size) + " " + s.plural
-}
-
-func withCommas(n int64) string {
-	if n < 1000 {
-		return strconv.FormatInt(n, 10)
-	}
-	return fmt.Sprintf("%s,%03d", withCommas(n/1000), n%1000)
+	return numfmt.Thousands(n/s.size) + " " + s.plural
 }

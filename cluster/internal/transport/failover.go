@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // Raft notices a lost leader after one to three heartbeat timeouts, and shorter

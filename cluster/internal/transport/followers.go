@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // Followers records, on a leader, when each follower last answered and how

@@ -7,8 +7,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // announcement identifies the sender of a heartbeat.

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
-	"github.com/pemba-authz/pemba/cluster/internal/wait"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // maxAppendBytes limits the size of the entries in one request, not counting the first entry. Raft

@@ -6,7 +6,8 @@ import { sendWithFetch, type Send } from "./http.js";
 import { Merger } from "./merge.js";
 import * as model from "./model.js";
 import type { Answer, Check, Consistency, Filter, ObjectQuery, PermissionQuery, Result, ReviewQuery, Subject, SubjectQuery, Tuple } from "./model.js";
-import { search, type SearchOptions, type SearchPage } from "./search.js";
+import type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
+import { search, type Candidates, type SearchOptions, type SearchPage } from "./search.js";
 import { WriteTokens } from "./tokens.js";
 import { Transport, type Call, type Key } from "./transport.js";
 import type * as wire from "./wire.js";
@@ -55,27 +56,6 @@ export interface Config {
   readonly merge?: boolean;
   /** Sends the requests instead of node:http or the global fetch, for example through a proxy or with a certificate. */
   readonly fetch?: typeof fetch;
-}
-
-export interface CallOptions {
-  /** Replaces the client's tenant. Passing undefined is an error, because a failed lookup must not select another tenant. */
-  readonly tenant?: string;
-  /** Further headers, such as x-request-id. They take precedence over those of the client's function. */
-  readonly headers?: CallHeaders;
-  /** Replaces the client's timeout. */
-  readonly timeoutMs?: number;
-  /** Ends the call with the code "canceled". A change that was already sent ends with the reason UNKNOWN_OUTCOME. */
-  readonly signal?: AbortSignal;
-}
-
-export interface ReadOptions extends CallOptions {
-  /** The default is "any", unless readYourWrites is set. */
-  readonly consistency?: Consistency;
-}
-
-export interface QueryOptions extends ReadOptions {
-  /** Tuples that this call treats as if they were stored. */
-  readonly contextual?: readonly Tuple[];
 }
 
 export interface GeneralOptions extends ReadOptions {
@@ -142,13 +122,6 @@ export interface Explanation extends Result {
   readonly text: string;
   /** The paths, the evaluation tree and the remedies, for programs. */
   readonly details: wire.ExplainResponse;
-}
-
-/** A filter for a database. Each object that a subject may access has one of the IDs, or one of the subjects in a relation. */
-export interface Candidates {
-  readonly ids: readonly string[];
-  /** Has a list for each relation in "through". */
-  readonly subjects: Readonly<Record<string, readonly Subject[]>>;
 }
 
 /** A read whose options have been validated. */

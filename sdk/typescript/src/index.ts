@@ -3,14 +3,15 @@
 import type * as wire from "./wire.js";
 
 export { Client } from "./client.js";
-export type { CallOptions, Candidates, Config, Explanation, GeneralOptions, QueryOptions, ReadOptions, Revision, Write, WriteResult } from "./client.js";
+export type { Config, Explanation, GeneralOptions, Revision, Write, WriteResult } from "./client.js";
 export { PembaError, type Code } from "./errors.js";
 export type { CallHeaders } from "./headers.js";
 export { isValidId } from "./model.js";
 export type {
   Answer, Check, Consistency, Context, Decision, Filter, Json, ObjectQuery, ObjectRef, PermissionQuery, Result, ReviewQuery, Subject, SubjectQuery, Tuple,
 } from "./model.js";
+export type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
 export type { Reason } from "./reasons.js";
-export type { RowQuery, SearchOptions, SearchPage } from "./search.js";
+export type { Candidates, RowQuery, SearchOptions, SearchPage } from "./search.js";
 export type { Key } from "./transport.js";
 export type { wire };

@@ -1,8 +1,21 @@
 // Fills a page with the permitted rows of a database, as client/search.go does. docs/guides/search.md explains the method.
 
 import { MAX_BATCH } from "./batch.js";
-import type { Candidates, Client, QueryOptions } from "./client.js";
-import { isValidId, refuseUnknown, type ObjectQuery } from "./model.js";
+import { isValidId, refuseUnknown, type Check, type ObjectQuery, type Result, type Subject } from "./model.js";
+import type { QueryOptions } from "./options.js";
+
+/** A filter for a database. Each object that a subject may access has one of the IDs, or one of the subjects in a relation. */
+export interface Candidates {
+  readonly ids: readonly string[];
+  /** Has a list for each relation in "through". */
+  readonly subjects: Readonly<Record<string, readonly Subject[]>>;
+}
+
+/** The methods of the client that a search calls. */
+interface Reader {
+  batchCheck(checks: readonly Check[], options: QueryOptions): Promise<{ results: Result[]; token: string | undefined }>;
+  listCandidates(query: ObjectQuery, options: QueryOptions & { through?: readonly string[]; limit?: number }): Promise<Candidates | undefined>;
+}
 
 /** Says which rows search needs next. */
 export interface RowQuery<Row> {
@@ -44,7 +57,7 @@ export interface SearchPage<Row> {
   token: string | undefined;
 }
 
-export async function search<Row>(client: Client, query: ObjectQuery, options: SearchOptions<Row>): Promise<SearchPage<Row>> {
+export async function search<Row>(client: Reader, query: ObjectQuery, options: SearchOptions<Row>): Promise<SearchPage<Row>> {
   const { type, permission, subject, context, ...unknownInQuery } = query;
   const { rows: readRows, id, pageSize, after, through, maxChecks = 20_000, maxCandidates, consistency, ...shared } = options;
   refuseUnknown("a search", unknownInQuery);

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
@@ -133,11 +134,11 @@ func baselineTable(r *bench.Report) table {
 		format := timeText[float64]
 		switch c.Figure {
 		case bench.FigureRate:
-			format = count[float64]
+			format = numfmt.Thousands[float64]
 		case bench.FigureSuccess:
 			format = func(share float64) string { return fmt.Sprintf("%.2f %%", 100*share) }
 		}
-		t.add(string(c.Op), count(c.Callers), string(c.Figure), format(c.Before), format(c.After), changeText(c), noiseText(c), string(c.Verdict))
+		t.add(string(c.Op), numfmt.Thousands(c.Callers), string(c.Figure), format(c.Before), format(c.After), changeText(c), noiseText(c), string(c.Verdict))
 		t.paint("verdict", verdictStyles[c.Verdict])
 		hasEchoChanged = hasEchoChanged || c.Op.IsEcho() && (c.Verdict == bench.Better || c.Verdict == bench.Worse)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/chart"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 // A figure is a chart with the sentences that say how to read it.
@@ -45,7 +46,7 @@ func figures(r *bench.Report) []figure {
 
 // rateFigure compares the rates of all series.
 func rateFigure(r *bench.Report) figure {
-	bars := chart.Bars{Title: "How many requests were answered?", Names: []string{"rate"}, Axis: linear("requests a second"), Format: count[float64]}
+	bars := chart.Bars{Title: "How many requests were answered?", Names: []string{"rate"}, Axis: linear("requests a second"), Format: numfmt.Thousands[float64]}
 	for _, s := range r.Series {
 		group := chart.Group{Name: seriesName(s.Op, s.Callers), Values: []float64{s.PerSecond}}
 		if s.Op.IsEcho() {
@@ -99,7 +100,7 @@ func latencyAgainstRate(all []bench.Series) chart.Chart {
 func sweepFigure(sweep []bench.Series) figure {
 	c := latencyAgainstRate(sweep)
 	for _, s := range sweep {
-		c.Lines[1].Labels = append(c.Lines[1].Labels, plural(int64(s.Callers), "caller"))
+		c.Lines[1].Labels = append(c.Lines[1].Labels, numfmt.Count(int64(s.Callers), "caller"))
 	}
 	return newFigure(c.SVG(), "Each point is one number of callers. Where the lines turn upwards, more callers only wait longer and get no more answers.")
 }
@@ -117,7 +118,7 @@ func capacityFigure(capacity *bench.Capacity) figure {
 	c.Y = chart.Axis{Label: "milliseconds (logarithmic scale)"}
 	c.Y.Marks = []chart.Tick{{At: capacity.P99.Seconds() * 1000, Text: "your bound for the p99"}}
 	if capacity.Rate > 0 {
-		c.X.Marks = []chart.Tick{{At: capacity.Rate, Text: "capacity: " + count(capacity.Rate)}}
+		c.X.Marks = []chart.Tick{{At: capacity.Rate, Text: "capacity: " + numfmt.Thousands(capacity.Rate)}}
 	}
 	return newFigure(c.SVG(), "Each point is one run at a fixed rate. The capacity is the highest rate at which the p99 stayed below your bound twice.")
 }

@@ -2,12 +2,11 @@ package benchcmd
 
 import (
 	"fmt"
-	"math"
 	"net"
 	"slices"
 
 	"github.com/pemba-authz/pemba/bench"
-	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 const (
@@ -39,13 +38,13 @@ func callerSweep(r *bench.Report) []bench.Series {
 // summary returns the sentence with which a report begins: the rate, the latency, the errors and the limit.
 func summary(r *bench.Report) string {
 	s := mainSeries(r)
-	rate := count(s.PerSecond) + " " + requestsName(s.Op) + " a second"
+	rate := numfmt.Thousands(s.PerSecond) + " " + requestsName(s.Op) + " a second"
 	if s.Op == bench.Batch {
-		rate += " (" + count(s.ItemsPerSecond) + " checks)"
+		rate += " (" + numfmt.Thousands(s.ItemsPerSecond) + " checks)"
 	}
 	errors := "no errors"
 	if n := s.Errors(); n > 0 {
-		errors = plural(n, "error")
+		errors = numfmt.Count(n, "error")
 	}
 	if s.Failed > 0 && s.Failed == s.Errors() {
 		errors += " (all retried)"
@@ -89,7 +88,7 @@ func limit(r *bench.Report, s *bench.Series) string {
 	case s.GeneratorCores > busyShare*float64(r.Machine.CPUs):
 		return "the load generator, which kept its processors busy"
 	case s.MachineBusy > busyShare && sharesMachine(r):
-		return "this machine's " + plural(int64(r.Machine.CPUs), "processor") + ", which the server shares with the load generator"
+		return "this machine's " + numfmt.Count(int64(r.Machine.CPUs), "processor") + ", which the server shares with the load generator"
 	case s.MachineBusy > busyShare:
 		return "the load generator's machine, whose processors were busy"
 	case len(sweep) > 1 && sweep[len(sweep)-1].PerSecond < minGain*sweep[len(sweep)-2].PerSecond:
@@ -112,7 +111,7 @@ func capacityLimit(c *bench.Capacity) string {
 	if c.Rate == 0 {
 		return "the server, " + what + " even at this rate, so no rate held"
 	}
-	return fmt.Sprintf("the server, %s at %s a second", what, count(c.FailedRate))
+	return fmt.Sprintf("the server, %s at %s a second", what, numfmt.Thousands(c.FailedRate))
 }
 
 // sharesMachine reports whether a server runs on the machine of the load generator.
@@ -142,16 +141,6 @@ func slowestAfterKill(r *bench.Report) float64 {
 	return float64(after)
 }
 
-// count formats a rate or a number, such as 12,345.
-func count[N int | int64 | float64](n N) string { return graph.Thousands(int(math.Round(float64(n)))) }
-
-func plural(n int64, noun string) string {
-	if n == 1 {
-		return "1 " + noun
-	}
-	return count(n) + " " + noun + "s"
-}
-
 func percent(share float64) string { return fmt.Sprintf("%.0f %%", 100*share) }
 
 // timeText formats a duration that is given in microseconds. The unit is always the millisecond, so
@@ -163,11 +152,11 @@ func timeText[N int64 | float64](us N) string {
 	case ms < 100:
 		return fmt.Sprintf("%.1f ms", ms)
 	default:
-		return count(ms) + " ms"
+		return numfmt.Thousands(ms) + " ms"
 	}
 }
 
 // seriesName names a series in a note or a chart.
 func seriesName(op bench.Op, callers int) string {
-	return string(op) + ", " + plural(int64(callers), "caller")
+	return string(op) + ", " + numfmt.Count(int64(callers), "caller")
 }

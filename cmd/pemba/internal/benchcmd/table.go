@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 // A table is one part of a report. The terminal and the web page show the same tables.
@@ -132,7 +133,7 @@ func seriesTable(r *bench.Report) table {
 func seriesRow(s *bench.Series, prefix string) []string {
 	var items, allowed, firstP50, firstP99, ratio string
 	if s.ItemsPerSecond != s.PerSecond {
-		items = count(s.ItemsPerSecond)
+		items = numfmt.Thousands(s.ItemsPerSecond)
 	}
 	if s.AllowedShare > 0 {
 		allowed = percent(s.AllowedShare)
@@ -144,21 +145,21 @@ func seriesRow(s *bench.Series, prefix string) []string {
 		ratio = fmt.Sprintf("%.2f × %s", s.Ratio, s.Against)
 	}
 	return []string{
-		prefix + string(s.Op), count(s.Callers), count(s.PerSecond), items,
-		timeText(s.P50), timeText(s.P90), timeText(s.P99), timeText(s.P999), timeText(s.Max), count(s.Errors()), allowed, firstP50, firstP99, ratio,
+		prefix + string(s.Op), numfmt.Thousands(s.Callers), numfmt.Thousands(s.PerSecond), items,
+		timeText(s.P50), timeText(s.P90), timeText(s.P99), timeText(s.P999), timeText(s.Max), numfmt.Thousands(s.Errors()), allowed, firstP50, firstP99, ratio,
 	}
 }
 
 // seriesNotes returns what the row of a series does not show, such as a rate that was not reached.
 func seriesNotes(s *bench.Series, rate float64) (notes []string) {
 	if s.Behind && rate > 0 {
-		notes = append(notes, fmt.Sprintf("THE RATE OF %g/s WAS NOT REACHED in every round, and %s did not start", rate, plural(s.Unsent, "request")))
+		notes = append(notes, fmt.Sprintf("THE RATE OF %g/s WAS NOT REACHED in every round, and %s did not start", rate, numfmt.Count(s.Unsent, "request")))
 	}
 	if s.Refused > 0 {
-		notes = append(notes, "the server refused "+plural(s.Refused, "request"))
+		notes = append(notes, "the server refused "+numfmt.Count(s.Refused, "request"))
 	}
 	if s.Failed > 0 {
-		notes = append(notes, plural(s.Failed, "failed attempt")+" had to be repeated")
+		notes = append(notes, numfmt.Count(s.Failed, "failed attempt")+" had to be repeated")
 	}
 	for i, r := range s.Rounds {
 		if r.Stall != nil {
@@ -166,7 +167,7 @@ func seriesNotes(s *bench.Series, rate float64) (notes []string) {
 		}
 	}
 	if s.Verified > 0 {
-		notes = append(notes, plural(int64(s.Verified), "answer")+" verified")
+		notes = append(notes, numfmt.Count(int64(s.Verified), "answer")+" verified")
 	}
 	return notes
 }
@@ -190,11 +191,11 @@ func stepTable(c *bench.Capacity) table {
 	}
 	outcomes := map[bench.Excess]string{"": "held", bench.ExcessLatency: "too slow", bench.ExcessErrors: "too many errors", bench.ExcessRate: "fell behind"}
 	for _, s := range c.Steps {
-		t.add(count(s.Offered), count(s.PerSecond), count(s.Callers),
-			timeText(s.P50), timeText(s.P99), timeText(s.Max), count(s.Refused+s.Failed), outcomes[s.Exceeded])
+		t.add(numfmt.Thousands(s.Offered), numfmt.Thousands(s.PerSecond), numfmt.Thousands(s.Callers),
+			timeText(s.P50), timeText(s.P99), timeText(s.Max), numfmt.Thousands(s.Refused+s.Failed), outcomes[s.Exceeded])
 		t.paint("outcome", cli.Verdict(s.Exceeded == ""))
 		if s.Stall != nil {
-			t.note("A run at %s/s got %s.", count(s.Offered), stallText(s.Stall))
+			t.note("A run at %s/s got %s.", numfmt.Thousands(s.Offered), stallText(s.Stall))
 		}
 	}
 	return t
@@ -216,21 +217,21 @@ func trafficTables(r *bench.Report) []table {
 			Legend: "“Cached” is the share of the checks that the server answered from its cache. " + reads,
 		}
 		for _, c := range s.Costs {
-			t.add(c.Permission, count(c.Checks), percent(float64(c.Allowed)/float64(c.Checks)), count(c.Errors), percent(float64(c.Cached)/float64(c.Checks)),
-				timeText(c.P50), timeText(c.P99), timeText(c.Max), fmt.Sprintf("%.1f", c.MeanReads), count(c.MaxReads))
+			t.add(c.Permission, numfmt.Thousands(c.Checks), percent(float64(c.Allowed)/float64(c.Checks)), numfmt.Thousands(c.Errors), percent(float64(c.Cached)/float64(c.Checks)),
+				timeText(c.P50), timeText(c.P99), timeText(c.Max), fmt.Sprintf("%.1f", c.MeanReads), numfmt.Thousands(c.MaxReads))
 			if c.Errors > 0 {
 				t.paint("errors", cli.Bad)
-				t.note("%s failed, such as %s", plural(c.Errors, "check"), c.Error)
+				t.note("%s failed, such as %s", numfmt.Count(c.Errors, "check"), c.Error)
 			}
 		}
 		all = append(all, t)
 	}
 	expensive := table{Title: "Most expensive questions", Header: []string{"question", "reads"}, Legend: reads}
 	for _, e := range traffic.Expensive {
-		expensive.add(e.Question, count(e.Reads))
+		expensive.add(e.Question, numfmt.Thousands(e.Reads))
 	}
 	questions := table{Title: "Questions", Header: []string{"questions", "distinct", "times sent"}}
-	questions.add(count(traffic.Questions), count(traffic.Distinct), fmt.Sprintf("%.1f", traffic.Passes))
+	questions.add(numfmt.Thousands(traffic.Questions), numfmt.Thousands(traffic.Distinct), fmt.Sprintf("%.1f", traffic.Passes))
 	if traffic.Passes >= 2 {
 		questions.note("Repeated questions measure the server's cache, so use more of them.")
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/trial"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
@@ -266,7 +267,7 @@ func (t *trialRun) readQuestions(ctx context.Context) ([]trial.Question, error) 
 // skip tells the user, now and in the report, that a part of the input is not asked.
 func (t *trialRun) skip(what string, n int) {
 	t.report.Skipped = append(t.report.Skipped, skipped{What: what, Count: n})
-	t.warn(fmt.Sprintf("skipped %s: %s", what, count(n)))
+	t.warn(fmt.Sprintf("skipped %s: %s", what, numfmt.Thousands(n)))
 }
 
 // drawQuestions makes up as many questions as fit into --duration. It turns some of the drawn checks into lists.
@@ -374,16 +375,16 @@ func (t *trialRun) run(ctx context.Context, questions []trial.Question) {
 // only some of its questions.
 func (t *trialRun) announce(step trial.Step, n int, isStopped bool) {
 	o, w := t.options, t.env.Err
-	amount := count(n)
+	amount := numfmt.Thousands(n)
 	if reach := o.rate * trial.LateWork.Seconds(); isStopped && float64(n) > reach {
 		n = int(reach)
-		amount = count(n) + " of " + amount
+		amount = numfmt.Thousands(n) + " of " + amount
 	}
 	needed := time.Duration(float64(n) / o.rate * float64(time.Second)).Round(time.Second)
 	switch step {
 	case trial.Asking:
 		fmt.Fprintf(w, "asking %s and pemba %s, at most %s a second (--rate); this takes about %s, and Ctrl-C ends it with a report\n",
-			t.api, plural(int64(n), "question"), count(o.rate), max(min(needed, o.duration), time.Second))
+			t.api, numfmt.Count(int64(n), "question"), numfmt.Thousands(o.rate), max(min(needed, o.duration), time.Second))
 	case trial.CheckingEntries:
 		fmt.Fprintf(w, "some lists differ, so the entries in which they do are checked: %s in about %s\n", amount, max(needed, time.Second))
 	case trial.Confirming:

@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/bench/chart"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/trial"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 // A trialReport is the result of a trial together with its settings. --json and --out print it.
@@ -76,7 +77,7 @@ func (r *trialReport) summary() cli.Text {
 	if r.Equal == 1 {
 		verb = "was"
 	}
-	text := style.Textf("%s of %s %s equal", count(r.Equal), plural(int64(r.Questions), "answer"), verb)
+	text := style.Textf("%s of %s %s equal", numfmt.Thousands(r.Equal), numfmt.Count(int64(r.Questions), "answer"), verb)
 	separator := " ("
 	for _, part := range []struct {
 		n     int
@@ -84,7 +85,7 @@ func (r *trialReport) summary() cli.Text {
 		style cli.Style
 	}{{r.Different, "different", cli.Bad}, {r.Changing, "changing", cli.Caution}, {r.Failed, "failed", cli.Caution}, {r.Unverified, "unverified", cli.Caution}} {
 		if part.n > 0 {
-			text = cli.Join(text, separator, part.style.Textf("%s %s", count(part.n), part.word))
+			text = cli.Join(text, separator, part.style.Textf("%s %s", numfmt.Thousands(part.n), part.word))
 			separator = ", "
 		}
 	}
@@ -104,7 +105,7 @@ func (r *trialReport) Cautions() (all []string) {
 		all = append(all, "The trial stopped, because "+r.abortText()+".")
 	}
 	if r.Unasked > 0 {
-		all = append(all, fmt.Sprintf("The trial ended early, and left out the last %s of the file.", plural(int64(r.Unasked), "question")))
+		all = append(all, fmt.Sprintf("The trial ended early, and left out the last %s of the file.", numfmt.Count(int64(r.Unasked), "question")))
 	}
 	if r.Unverified > 0 {
 		all = append(all, "Unverified answers have differed, but the trial ended before it knew whether they really do. "+
@@ -122,7 +123,7 @@ func (r *trialReport) notComparable() []string {
 	}
 	all = append(all,
 		fmt.Sprintf("%s may have other traffic and other hardware. The trial asked %s questions a second, and shows neither server's capacity.",
-			r.API, count(float64(r.Questions)/max(r.Seconds, 1))),
+			r.API, numfmt.Thousands(float64(r.Questions)/max(r.Seconds, 1))),
 		fmt.Sprintf("The caches of %s and of its database hold what its own traffic has put there, and may have seen these questions before. "+
 			"Its cached answers may be stale, and pemba's cache never changes an answer.", r.API),
 		"A single node of pemba needs no network for a consistent answer. In a cluster, such an answer costs a round trip between nodes.")
@@ -158,9 +159,9 @@ func (r *trialReport) permissionTable() table {
 			peer + " p50", "pemba p50", peer + " p99", "pemba p99"},
 	}
 	for _, p := range r.Permissions {
-		row := []string{p.Name, string(p.Op), count(p.Questions), count(p.Equal)}
+		row := []string{p.Name, string(p.Op), numfmt.Thousands(p.Questions), numfmt.Thousands(p.Equal)}
 		for _, n := range []int{p.Different, p.Changing, p.Failed, p.Unverified} {
-			row = append(row, textIf(n > 0, count(n)))
+			row = append(row, textIf(n > 0, numfmt.Thousands(n)))
 		}
 		for _, us := range []int64{p.Peer.P50, p.Pemba.P50, p.Peer.P99, p.Pemba.P99} {
 			row = append(row, textIf(p.Timed > 0, timeText(us)))
@@ -178,10 +179,10 @@ func (r *trialReport) permissionTable() table {
 	}
 	if r.UnevenLists > 0 {
 		t.note("The equal answers include %s with other entries on each side, whose checks all agree. A server may cut a list short; "+
-			"pemba's was the shorter one in %s of them.", plural(int64(r.UnevenLists), "list"), count(r.ShorterLists))
+			"pemba's was the shorter one in %s of them.", numfmt.Count(int64(r.UnevenLists), "list"), numfmt.Thousands(r.ShorterLists))
 	}
 	for _, s := range r.Skipped {
-		t.note("The trial skipped %s: %s.", s.What, count(s.Count))
+		t.note("The trial skipped %s: %s.", s.What, numfmt.Thousands(s.Count))
 	}
 	return t
 }
@@ -216,7 +217,7 @@ func (r *trialReport) Failures() (all []string) {
 			noun = "timeout"
 		}
 		all = append(all, fmt.Sprintf("%s had %s (%s), the first for %s: %s",
-			r.nameOf(g.Side), plural(int64(g.Requests), noun), g.Code, cli.OneLine(g.Question), cli.OneLine(g.Message)))
+			r.nameOf(g.Side), numfmt.Count(int64(g.Requests), noun), g.Code, cli.OneLine(g.Question), cli.OneLine(g.Message)))
 	}
 	return all
 }
@@ -284,7 +285,7 @@ func (r *trialReport) printText(w io.Writer) error {
 		_ = t.print(out)
 	}
 	if len(r.Differences) > 0 {
-		_ = cli.Println(out, "\n", cli.Heading.Textf("Differences (%s)", plural(int64(len(r.Differences)), "check")))
+		_ = cli.Println(out, "\n", cli.Heading.Textf("Differences (%s)", numfmt.Count(int64(len(r.Differences)), "check")))
 	}
 	for i, d := range r.Differences {
 		if i > 0 {

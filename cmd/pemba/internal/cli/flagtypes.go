@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 // A TimeFlag is the value of a flag that takes a time in RFC 3339 format, or a duration before now.
@@ -57,7 +59,7 @@ var byteUnits = []struct {
 
 // String formats the size with a unit if that is exact, and otherwise as a number of bytes.
 func (b *ByteSize) String() string {
-	text := strings.ReplaceAll(BytesText(int64(*b)), " ", "")
+	text := strings.ReplaceAll(numfmt.Bytes(int64(*b)), " ", "")
 	var read ByteSize
 	if read.Set(text) != nil || read != *b {
 		return strconv.FormatInt(int64(*b), 10)

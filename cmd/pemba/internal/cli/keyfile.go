@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 const (
@@ -138,9 +139,7 @@ func (f *keyFile) use(ctx context.Context, send func(key string) keyVerdict) {
 		if verdict != keyRefused || !f.refuse(key) || !time.Now().Before(end) {
 			return
 		}
-		select {
-		case <-time.After(refusalPause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, refusalPause) {
 			return
 		}
 	}

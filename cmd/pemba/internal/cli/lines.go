@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
@@ -129,7 +130,7 @@ func ReadLines(r io.Reader, file string, visit func(Input) bool) error {
 		position.Line = n
 		return position.WrapError(export.finish())
 	case errors.Is(err, bufio.ErrTooLong):
-		return fmt.Errorf("%s is too long: the limit is %s", position.location(), BytesText(MaxLine))
+		return fmt.Errorf("%s is too long: the limit is %s", position.location(), numfmt.Bytes(MaxLine))
 	case file == "":
 		return fmt.Errorf("read standard input, line %d: %w", position.Line, err)
 	}

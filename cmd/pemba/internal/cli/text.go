@@ -3,7 +3,6 @@ package cli
 import (
 	"fmt"
 	"regexp"
-	"strconv"
 	"strings"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -12,20 +11,6 @@ import (
 // DecisionName returns the name of a decision as commands print it, such as "allowed".
 func DecisionName(d pb.Decision) string {
 	return strings.ToLower(strings.TrimPrefix(d.String(), "DECISION_"))
-}
-
-// BytesText formats a size with a binary unit, such as "1.5 MiB".
-func BytesText(n int64) string {
-	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
-	size, i := float64(n), 0
-	for size >= 1024 && i < len(units)-1 {
-		size /= 1024
-		i++
-	}
-	if i == 0 {
-		return fmt.Sprintf("%d B", n)
-	}
-	return strings.TrimSuffix(strconv.FormatFloat(size, 'f', 1, 64), ".0") + " " + units[i]
 }
 
 // CountText returns n with a noun whose plural ends with "s", such as "1 check" or "2 checks".

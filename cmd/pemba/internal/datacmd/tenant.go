@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 )
 
 // NewTenantCommand returns "pemba tenant".
@@ -89,11 +90,11 @@ func printTenant(stdio *cli.IO, table *cli.Table, t client.Tenant) (err error) {
 	case stdio.JSON:
 		err = cli.PrintJSON(stdio.Out, tenantJSON{t.Name, t.Incarnation, t.Size, t.StoreName})
 	case cli.IsTerminal(stdio.Out):
-		table.Add(t.Name, cli.BytesText(t.Size), t.StoreName)
+		table.Add(t.Name, numfmt.Bytes(t.Size), t.StoreName)
 	case t.StoreName != "":
-		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\t%s\n", t.Name, cli.BytesText(t.Size), cli.Escape(t.StoreName, ""))
+		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\t%s\n", t.Name, numfmt.Bytes(t.Size), cli.Escape(t.StoreName, ""))
 	default:
-		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\n", t.Name, cli.BytesText(t.Size))
+		_, err = fmt.Fprintf(stdio.Out, "%s\t%s\n", t.Name, numfmt.Bytes(t.Size))
 	}
 	return err
 }

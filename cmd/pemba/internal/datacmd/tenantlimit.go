@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -69,12 +70,12 @@ func printTenantLimit(stdio *cli.IO, limit *pb.TenantLimit) error {
 	}
 	text := "none"
 	if limit.GetMaxSizeBytes() > 0 {
-		text = cli.BytesText(limit.GetMaxSizeBytes())
+		text = numfmt.Bytes(limit.GetMaxSizeBytes())
 	}
 	if limit.GetDefault() {
 		text += " (default)"
 	}
-	fmt.Fprintln(stdio.Out, "size ", cli.BytesText(limit.GetSizeBytes()))
+	fmt.Fprintln(stdio.Out, "size ", numfmt.Bytes(limit.GetSizeBytes()))
 	_, err := fmt.Fprintln(stdio.Out, "limit", text)
 	return err
 }

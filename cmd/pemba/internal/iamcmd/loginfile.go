@@ -18,6 +18,7 @@ import (
 	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/system"
 )
@@ -148,20 +149,20 @@ func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Va
 	if config != nil {
 		scheme = "https"
 	}
-	client := &http.Client{
+	web := &http.Client{
 		Timeout: s.Timeout, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true},
 		// Do not follow redirects, because no other server may receive the token.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	for range s.Addrs {
 		var reply *tokenReply
-		reply, err = postToken(ctx, client, scheme, s.PreferredAddr(), form)
+		reply, err = postToken(ctx, web, scheme, s.PreferredAddr(), form)
 		var refused *tokenError
 		isFinal := errors.As(err, &refused) && refused.Code != "temporarily_unavailable"
 		if err == nil || isFinal {
 			return reply, err
 		}
-		s.PreferNext()
+		client.InternalOf(s.Client).PreferNext()
 	}
 	return nil, err
 }
@@ -170,14 +171,14 @@ func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Va
 const maxTokenReplyBytes = 1 << 20
 
 // postToken posts the form to /oauth/token of one server. A refusal is a *tokenError.
-func postToken(ctx context.Context, client *http.Client, scheme, addr string, form url.Values) (*tokenReply, error) {
+func postToken(ctx context.Context, web *http.Client, scheme, addr string, form url.Values) (*tokenReply, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, scheme+"://"+addr+"/oauth/token", strings.NewReader(form.Encode()))
 	if err != nil {
 		return nil, err
 	}
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	r.Header.Set("User-Agent", "pemba/"+cli.VersionText())
-	answer, err := client.Do(r)
+	answer, err := web.Do(r)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", addr, system.RootCause(err))
 	}

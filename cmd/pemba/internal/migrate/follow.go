@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -119,7 +120,7 @@ func (m *move) apply(ctx, stop context.Context, changes []bulk.Update) error {
 			m.result.Changes += uint64(len(changes))
 			return nil
 		}
-		if !client.IsTemporary(err) || !pause(stop, reconnectPause) {
+		if !client.IsTemporary(err) || !wait.Sleep(stop, reconnectPause) {
 			return err
 		}
 		m.config.Reporter.Retrying(err)
@@ -138,13 +139,4 @@ func lastOfEachTuple(changes []bulk.Update) []bulk.Update {
 	}
 	slices.Reverse(last)
 	return last
-}
-
-// pause waits for d or until ctx ends, and reports whether ctx is still active.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -57,7 +58,7 @@ func (c *openFGAClient) call(ctx context.Context, path string, request, response
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case !isSourceUnavailable(err) || !pause(limitCtx, reconnectPause/4):
+		case !isSourceUnavailable(err) || !wait.Sleep(limitCtx, reconnectPause/4):
 			name, _, _ := strings.Cut(path, "?")
 			return fmt.Errorf("read %s%s: %w", c.url, name, err)
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
+	"github.com/pemba-authz/pemba/internal/wait"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
 	"github.com/pemba-authz/pemba/schema/openfga"
@@ -194,7 +195,7 @@ func (s *openFGASource) watch(ctx context.Context, state *snapshot, visit func([
 		if !isDisconnected && !isAtEnd {
 			continue
 		}
-		if !pause(ctx, pollInterval) {
+		if !wait.Sleep(ctx, pollInterval) {
 			return ctx.Err()
 		}
 		select {

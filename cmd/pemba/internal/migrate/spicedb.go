@@ -22,6 +22,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/client/failover"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -187,7 +188,7 @@ func (s *spiceDBSource) watch(ctx context.Context, state *snapshot, visit func([
 				return s.explain("watch", err)
 			}
 		}
-		if !pause(ctx, reconnectPause) {
+		if !wait.Sleep(ctx, reconnectPause) {
 			return ctx.Err()
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/server/restore"
@@ -222,11 +223,11 @@ func listBackups(ctx context.Context, stdio *cli.IO, location string, o backup.O
 	table := cli.Table{Header: []string{"TIME", "REVISION", "TUPLES", "SIZE", "NAME"}}
 	for _, e := range entries {
 		if e.Err != nil {
-			table.Add("-", "-", "-", cli.BytesText(e.Size), cli.Join(e.Name, ": ", cli.Bad.Text(cli.OneLine(e.Err.Error()))))
+			table.Add("-", "-", "-", numfmt.Bytes(e.Size), cli.Join(e.Name, ": ", cli.Bad.Text(cli.OneLine(e.Err.Error()))))
 			continue
 		}
 		m := &e.Manifest
-		table.Add(m.Time.Format(time.RFC3339), m.Revision, tuplesIn(m), cli.BytesText(e.Size), e.Name)
+		table.Add(m.Time.Format(time.RFC3339), m.Revision, tuplesIn(m), numfmt.Bytes(e.Size), e.Name)
 	}
 	return table.Print(stdio.Out)
 }

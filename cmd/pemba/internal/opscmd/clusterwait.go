@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/wait"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -37,9 +38,7 @@ func awaitHealthy(ctx context.Context, s *cli.Servers, request *pb.StatusRequest
 		case isLastAttempt:
 			return nil, nil, err
 		}
-		select {
-		case <-time.After(healthPollInterval):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, healthPollInterval) {
 			return nil, nil, ctx.Err()
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"io"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -26,7 +27,7 @@ func writeDatabaseStatus(out io.Writer, r *pb.StatusResponse) error {
 	if r.GetLevelHeld() {
 		table.Add("level", heldText(r.GetLevel()))
 	}
-	table.Add("memory", fmt.Sprintf("%s of %s", cli.BytesText(r.GetMemoryUsedBytes()), cli.BytesText(r.GetMemoryLimitBytes())))
+	table.Add("memory", fmt.Sprintf("%s of %s", numfmt.Bytes(r.GetMemoryUsedBytes()), numfmt.Bytes(r.GetMemoryLimitBytes())))
 	for _, n := range r.GetNodes() {
 		table.Add("running", nodeStyle(n).Text(runningNodeText(r, n)))
 	}
@@ -48,7 +49,7 @@ func runningNodeText(r *pb.StatusResponse, n *pb.NodeStatus) string {
 		text += ", not ready"
 	}
 	if limit := n.GetMemoryLimitBytes(); limit > 0 {
-		text += fmt.Sprintf(", %d %% of %s", 100*n.GetMemoryUsedBytes()/limit, cli.BytesText(limit))
+		text += fmt.Sprintf(", %d %% of %s", 100*n.GetMemoryUsedBytes()/limit, numfmt.Bytes(limit))
 	}
 	if depthsDiffer(r.GetNodes()) {
 		text += fmt.Sprintf(", --max-depth %d", n.GetMaxDepth())

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // A rollout is a change of the StatefulSet that runs the voters.
@@ -84,9 +85,7 @@ func (r *rollout) check(ctx context.Context, out io.Writer) error {
 			r.explain(out, down, reasons)
 			return cli.ExitStatus(cli.ExitNo)
 		}
-		select {
-		case <-time.After(time.Second):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, time.Second) {
 			return context.Cause(ctx)
 		}
 	}

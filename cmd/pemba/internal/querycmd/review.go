@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/review"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/proto/consistencytoken"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/tuplepb"
@@ -297,7 +297,7 @@ func printSummary(w io.Writer, scope pb.ReviewResponse_Scope, lines []*pb.Review
 			}
 		}
 		if indirect > maxIndirectLines {
-			fmt.Fprintf(w, "    ... of %s groups and objects in all\n", graph.Thousands(indirect))
+			fmt.Fprintf(w, "    ... of %s groups and objects in all\n", numfmt.Thousands(indirect))
 		}
 		lines = lines[n:]
 	}
@@ -313,7 +313,7 @@ func notesOf(line *pb.ReviewLine) string {
 		case line.GetRowCount():
 			notes = append(notes, word)
 		default:
-			notes = append(notes, graph.Thousands(int(n))+" "+word)
+			notes = append(notes, numfmt.Thousands(int(n))+" "+word)
 		}
 	}
 	if len(notes) == 0 {

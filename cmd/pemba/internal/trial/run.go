@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // A Side is one of the two servers.
@@ -163,16 +164,8 @@ func (r *run) awaitTurn() {
 	if earliest := time.Now().Add(-timerSlack); r.nextTurn.Before(earliest) {
 		r.nextTurn = earliest
 	}
-	r.pause(time.Until(r.nextTurn))
+	wait.Sleep(r.ctx, time.Until(r.nextTurn))
 	r.nextTurn = r.nextTurn.Add(time.Duration(float64(time.Second) / r.Rate))
-}
-
-// pause waits for d, or until the trial is aborted.
-func (r *run) pause(d time.Duration) {
-	select {
-	case <-time.After(d):
-	case <-r.ctx.Done():
-	}
 }
 
 // Ask sends one request with a timeout.

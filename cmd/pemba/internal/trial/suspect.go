@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/wait"
 )
 
 // A difference counts only if both answers stay the same in Tries further tries, which span ConfirmTime.
@@ -117,7 +119,7 @@ func (r *run) watch(open []*suspect, d time.Duration) []*suspect {
 	ctx, cancel := context.WithTimeout(r.ctx, d+LateWork)
 	defer cancel()
 	for waited := time.Duration(0); waited < d && len(open) > 0 && ctx.Err() == nil; waited += watchInterval {
-		r.pause(watchInterval)
+		wait.Sleep(r.ctx, watchInterval)
 		r.each(len(open), false, LateWork, func(i int) {
 			// The next try counts a failure of pemba.
 			if answer, failure := Ask(ctx, r.Servers[Pemba], open[i].check, r.Timeout); failure == nil && answer.Decision != open[i].decisions[Pemba] {

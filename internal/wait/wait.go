@@ -1,4 +1,4 @@
-// Package wait has the two ways in which the goroutines of a node wait: for a change, and for some time.
+// Package wait lets a goroutine wait for a change, or sleep until its context ends.
 package wait
 
 import (
@@ -34,13 +34,13 @@ func (s *Signal) Notify() {
 	}
 }
 
-// Sleep waits for d. It returns false if ctx ends first.
+// Sleep waits for d. It returns false, possibly early, if ctx has ended.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
-		return true
+		return ctx.Err() == nil
 	case <-ctx.Done():
 		return false
 	}

@@ -1,0 +1,25 @@
+// The options that many methods of the client share.
+
+import type { CallHeaders } from "./headers.js";
+import type { Consistency, Tuple } from "./model.js";
+
+export interface CallOptions {
+  /** Replaces the client's tenant. Passing undefined is an error, because a failed lookup must not select another tenant. */
+  readonly tenant?: string;
+  /** Further headers, such as x-request-id. They take precedence over those of the client's function. */
+  readonly headers?: CallHeaders;
+  /** Replaces the client's timeout. */
+  readonly timeoutMs?: number;
+  /** Ends the call with the code "canceled". A change that was already sent ends with the reason UNKNOWN_OUTCOME. */
+  readonly signal?: AbortSignal;
+}
+
+export interface ReadOptions extends CallOptions {
+  /** The default is "any", unless readYourWrites is set. */
+  readonly consistency?: Consistency;
+}
+
+export interface QueryOptions extends ReadOptions {
+  /** Tuples that this call treats as if they were stored. */
+  readonly contextual?: readonly Tuple[];
+}
