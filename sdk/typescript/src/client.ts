@@ -5,7 +5,7 @@ import { addHeaders, type CallHeaders } from "./headers.js";
 import { sendWithFetch, type Send } from "./http.js";
 import { Merger } from "./merge.js";
 import * as model from "./model.js";
-import type { Answer, Check, Consistency, Filter, ObjectQuery, PermissionQuery, Result, ReviewQuery, Subject, SubjectQuery, Tuple } from "./model.js";
+import type { Answer, Check, Consistency, Filter, ObjectQuery, PermissionQuery, Result, ReviewQuery, SubjectQuery, Tuple } from "./model.js";
 import type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
 import { search, type Candidates, type SearchOptions, type SearchPage } from "./search.js";
 import { WriteTokens } from "./tokens.js";

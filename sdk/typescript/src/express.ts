@@ -1,7 +1,8 @@
 // Middleware for Express. It imports nothing from Express, so the client has no dependencies.
 
-import type { Client, QueryOptions } from "./client.js";
+import type { Client } from "./client.js";
 import { isValidId, refuseUnknown, type Check } from "./model.js";
+import type { QueryOptions } from "./options.js";
 
 /** A check, with the options of its call. To report an unknown caller, a rule returns undefined or a subject with an empty ID. */
 export type Requirement = (Check & QueryOptions) | undefined;
