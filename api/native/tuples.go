@@ -5,6 +5,7 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/proto/apierr"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -131,6 +132,8 @@ func preconditionOf(field string, p *pembav1.Precondition) (authz.Precondition, 
 	case *pembav1.Precondition_UpdatesUnchanged:
 		precondition.Kind = authz.UpdatesUnchanged
 		precondition.Since, err = tokenOf(field+".updates_unchanged", c.UpdatesUnchanged)
+	case *pembav1.Precondition_Allowed_:
+		err = &authz.Error{Reason: apierr.NotAllowed, Field: field, Message: "this server cannot evaluate checks in a write"}
 	default:
 		err = missing(field, "set one of its conditions")
 	}

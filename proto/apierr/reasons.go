@@ -176,6 +176,10 @@ const (
 	// PreconditionFailed has the code FAILED_PRECONDITION. A precondition of the write is not met,
 	// so nothing was written. Read the data again before you repeat the write.
 	PreconditionFailed Reason = "PRECONDITION_FAILED"
+	// NotAllowed has the code FAILED_PRECONDITION. A check of an authorized write is denied or
+	// conditional, so nothing was written. The error's field identifies the check. Tell the user
+	// that they lack the permission, or send the missing caveat context.
+	NotAllowed Reason = "NOT_ALLOWED"
 	// SchemaChanged has the code FAILED_PRECONDITION. The schema has changed since
 	// if_unchanged_since. Read it again, and apply your change to the new text.
 	SchemaChanged Reason = "SCHEMA_CHANGED"

@@ -120,6 +120,9 @@ var sections = []Section{
 			"A tenant with this name exists already. Use it, or choose another name."},
 		{"PRECONDITION_FAILED", CodeFailedPrecondition,
 			"A precondition of the write is not met, so nothing was written. Read the data again before you repeat the write."},
+		{"NOT_ALLOWED", CodeFailedPrecondition,
+			"A check of an authorized write is denied or conditional, so nothing was written. The error's field identifies the check. " +
+				"Tell the user that they lack the permission, or send the missing caveat context."},
 		{"SCHEMA_CHANGED", CodeFailedPrecondition,
 			"The schema has changed since if_unchanged_since. Read it again, and apply your change to the new text."},
 		{"SCHEMA_ORPHANS_TUPLES", CodeFailedPrecondition,

@@ -388,6 +388,9 @@ type AuditRecord struct {
 	// The header "x-request-id" of the request, or the ID that the server has created in its place. It
 	// has up to 128 bytes, and need not be unique. A record that counts repeated calls has none.
 	CorrelationId string `protobuf:"bytes,24,opt,name=correlation_id,json=correlationId,proto3" json:"correlation_id,omitempty"`
+	// The checks that authorized a write, in the order of its preconditions. Their subjects show on
+	// whose behalf the caller made the change. See Precondition.allowed.
+	Checks        []*AuditCheck `protobuf:"bytes,25,rep,name=checks,proto3" json:"checks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -604,6 +607,13 @@ func (x *AuditRecord) GetCorrelationId() string {
 	return ""
 }
 
+func (x *AuditRecord) GetChecks() []*AuditCheck {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
+}
+
 // KeysFileChange describes a change of the keys file of one node.
 type KeysFileChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -783,7 +793,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x15.pemba.v1.AuditRecordR\arecords\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\x12\x1a\n" +
-	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\x99\t\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xc7\t\n" +
 	"\vAuditRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.pemba.v1.AuditRecord.KindR\x04kind\x12.\n" +
@@ -815,7 +825,8 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\rmetadata_json\x18\x13 \x01(\tR\fmetadataJson\x12!\n" +
 	"\fmetadata_cut\x18\x16 \x01(\bR\vmetadataCut\x12)\n" +
 	"\x10contexts_omitted\x18\x17 \x01(\bR\x0fcontextsOmitted\x12%\n" +
-	"\x0ecorrelation_id\x18\x18 \x01(\tR\rcorrelationId\"\x83\x02\n" +
+	"\x0ecorrelation_id\x18\x18 \x01(\tR\rcorrelationId\x12,\n" +
+	"\x06checks\x18\x19 \x03(\v2\x14.pemba.v1.AuditCheckR\x06checks\"\x83\x02\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -870,6 +881,7 @@ var file_pemba_v1_audit_service_proto_goTypes = []any{
 	(*timestamppb.Timestamp)(nil),  // 6: google.protobuf.Timestamp
 	(*Object)(nil),                 // 7: pemba.v1.Object
 	(*Tuple)(nil),                  // 8: pemba.v1.Tuple
+	(*AuditCheck)(nil),             // 9: pemba.v1.AuditCheck
 }
 var file_pemba_v1_audit_service_proto_depIdxs = []int32{
 	6,  // 0: pemba.v1.ReadAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
@@ -882,14 +894,15 @@ var file_pemba_v1_audit_service_proto_depIdxs = []int32{
 	8,  // 7: pemba.v1.AuditRecord.written:type_name -> pemba.v1.Tuple
 	5,  // 8: pemba.v1.AuditRecord.refused:type_name -> pemba.v1.RefusedCall
 	4,  // 9: pemba.v1.AuditRecord.keys_file:type_name -> pemba.v1.KeysFileChange
-	6,  // 10: pemba.v1.RefusedCall.last_time:type_name -> google.protobuf.Timestamp
-	1,  // 11: pemba.v1.AuditService.ReadAuditTrail:input_type -> pemba.v1.ReadAuditTrailRequest
-	2,  // 12: pemba.v1.AuditService.ReadAuditTrail:output_type -> pemba.v1.ReadAuditTrailResponse
-	12, // [12:13] is the sub-list for method output_type
-	11, // [11:12] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	9,  // 10: pemba.v1.AuditRecord.checks:type_name -> pemba.v1.AuditCheck
+	6,  // 11: pemba.v1.RefusedCall.last_time:type_name -> google.protobuf.Timestamp
+	1,  // 12: pemba.v1.AuditService.ReadAuditTrail:input_type -> pemba.v1.ReadAuditTrailRequest
+	2,  // 13: pemba.v1.AuditService.ReadAuditTrail:output_type -> pemba.v1.ReadAuditTrailResponse
+	13, // [13:14] is the sub-list for method output_type
+	12, // [12:13] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_audit_service_proto_init() }

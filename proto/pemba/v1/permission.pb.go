@@ -3565,7 +3565,9 @@ type Reason_Written struct {
 	// Revision of the change.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// The reason that the caller gave, if any.
-	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	Reason string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The checks that authorized the write, if any. See AuditRecord.checks.
+	Checks        []*AuditCheck `protobuf:"bytes,5,rep,name=checks,proto3" json:"checks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3626,6 +3628,13 @@ func (x *Reason_Written) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *Reason_Written) GetChecks() []*AuditCheck {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
 }
 
 // CaveatUse is the evaluation of a caveat.
@@ -3930,7 +3939,7 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
 	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12*\n" +
 	"\x06before\x18\x03 \x01(\x0e2\x12.pemba.v1.DecisionR\x06before\x12(\n" +
-	"\x05after\x18\x04 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\"\xeb\x06\n" +
+	"\x05after\x18\x04 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\"\x99\a\n" +
 	"\x06Reason\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12/\n" +
 	"\x06access\x18\x02 \x03(\v2\x17.pemba.v1.Reason.AccessR\x06access\x12\x1f\n" +
@@ -3957,12 +3966,13 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\n" +
 	"contextual\x18\x04 \x01(\bR\n" +
 	"contextual\x122\n" +
-	"\awritten\x18\x05 \x01(\v2\x18.pemba.v1.Reason.WrittenR\awritten\x1a\x85\x01\n" +
+	"\awritten\x18\x05 \x01(\v2\x18.pemba.v1.Reason.WrittenR\awritten\x1a\xb3\x01\n" +
 	"\aWritten\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x16\n" +
 	"\x06caller\x18\x02 \x01(\tR\x06caller\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xc7\b\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\x12,\n" +
+	"\x06checks\x18\x05 \x03(\v2\x14.pemba.v1.AuditCheckR\x06checks\"\xc7\b\n" +
 	"\vExplainStep\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.pemba.v1.ExplainStep.KindR\x04kind\x127\n" +
 	"\aoutcome\x18\x02 \x01(\x0e2\x1d.pemba.v1.ExplainStep.OutcomeR\aoutcome\x12(\n" +
@@ -4135,6 +4145,7 @@ var file_pemba_v1_permission_proto_goTypes = []any{
 	(*Consistency)(nil),             // 44: pemba.v1.Consistency
 	(*timestamppb.Timestamp)(nil),   // 45: google.protobuf.Timestamp
 	(*Object)(nil),                  // 46: pemba.v1.Object
+	(*AuditCheck)(nil),              // 47: pemba.v1.AuditCheck
 }
 var file_pemba_v1_permission_proto_depIdxs = []int32{
 	29,  // 0: pemba.v1.StreamCheckRequest.check:type_name -> pemba.v1.CheckRequest
@@ -4232,28 +4243,29 @@ var file_pemba_v1_permission_proto_depIdxs = []int32{
 	40,  // 92: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
 	39,  // 93: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
 	45,  // 94: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
-	4,   // 95: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	29,  // 96: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
-	31,  // 97: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
-	5,   // 98: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
-	7,   // 99: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
-	11,  // 100: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
-	14,  // 101: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
-	17,  // 102: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
-	20,  // 103: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
-	30,  // 104: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
-	33,  // 105: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
-	6,   // 106: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
-	8,   // 107: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
-	12,  // 108: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
-	15,  // 109: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
-	18,  // 110: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
-	21,  // 111: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
-	104, // [104:112] is the sub-list for method output_type
-	96,  // [96:104] is the sub-list for method input_type
-	96,  // [96:96] is the sub-list for extension type_name
-	96,  // [96:96] is the sub-list for extension extendee
-	0,   // [0:96] is the sub-list for field type_name
+	47,  // 95: pemba.v1.Reason.Written.checks:type_name -> pemba.v1.AuditCheck
+	4,   // 96: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	29,  // 97: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
+	31,  // 98: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
+	5,   // 99: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
+	7,   // 100: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
+	11,  // 101: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
+	14,  // 102: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
+	17,  // 103: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
+	20,  // 104: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
+	30,  // 105: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
+	33,  // 106: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
+	6,   // 107: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
+	8,   // 108: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
+	12,  // 109: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
+	15,  // 110: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
+	18,  // 111: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
+	21,  // 112: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
+	105, // [105:113] is the sub-list for method output_type
+	97,  // [97:105] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_permission_proto_init() }

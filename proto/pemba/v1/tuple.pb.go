@@ -523,6 +523,71 @@ func (x *TupleDifference) GetNew() *Tuple {
 	return nil
 }
 
+// AuditCheck is a check that was allowed when a write committed. Its caveat context and contextual
+// tuples are not recorded.
+type AuditCheck struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Object that was checked.
+	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// Permission or relation that the subject had on the object.
+	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
+	// Subject that had the permission.
+	Subject       *Subject `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AuditCheck) Reset() {
+	*x = AuditCheck{}
+	mi := &file_pemba_v1_tuple_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AuditCheck) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AuditCheck) ProtoMessage() {}
+
+func (x *AuditCheck) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AuditCheck.ProtoReflect.Descriptor instead.
+func (*AuditCheck) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *AuditCheck) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *AuditCheck) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *AuditCheck) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
 var File_pemba_v1_tuple_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tuple_proto_rawDesc = "" +
@@ -559,7 +624,14 @@ const file_pemba_v1_tuple_proto_rawDesc = "" +
 	"\x03ids\x18\x04 \x03(\tR\x03ids\"W\n" +
 	"\x0fTupleDifference\x12!\n" +
 	"\x03old\x18\x01 \x01(\v2\x0f.pemba.v1.TupleR\x03old\x12!\n" +
-	"\x03new\x18\x02 \x01(\v2\x0f.pemba.v1.TupleR\x03newB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"\x03new\x18\x02 \x01(\v2\x0f.pemba.v1.TupleR\x03new\"\x83\x01\n" +
+	"\n" +
+	"AuditCheck\x12(\n" +
+	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1e\n" +
+	"\n" +
+	"permission\x18\x02 \x01(\tR\n" +
+	"permission\x12+\n" +
+	"\asubject\x18\x03 \x01(\v2\x11.pemba.v1.SubjectR\asubjectB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_tuple_proto_rawDescOnce sync.Once
@@ -573,7 +645,7 @@ func file_pemba_v1_tuple_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_tuple_proto_rawDescData
 }
 
-var file_pemba_v1_tuple_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_pemba_v1_tuple_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_pemba_v1_tuple_proto_goTypes = []any{
 	(*Object)(nil),                // 0: pemba.v1.Object
 	(*Subject)(nil),               // 1: pemba.v1.Subject
@@ -582,21 +654,24 @@ var file_pemba_v1_tuple_proto_goTypes = []any{
 	(*TupleFilter)(nil),           // 4: pemba.v1.TupleFilter
 	(*SubjectFilter)(nil),         // 5: pemba.v1.SubjectFilter
 	(*TupleDifference)(nil),       // 6: pemba.v1.TupleDifference
-	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
+	(*AuditCheck)(nil),            // 7: pemba.v1.AuditCheck
+	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
 }
 var file_pemba_v1_tuple_proto_depIdxs = []int32{
 	0, // 0: pemba.v1.Tuple.object:type_name -> pemba.v1.Object
 	1, // 1: pemba.v1.Tuple.subject:type_name -> pemba.v1.Subject
 	2, // 2: pemba.v1.Tuple.caveat:type_name -> pemba.v1.Caveat
-	7, // 3: pemba.v1.Tuple.expires:type_name -> google.protobuf.Timestamp
+	8, // 3: pemba.v1.Tuple.expires:type_name -> google.protobuf.Timestamp
 	5, // 4: pemba.v1.TupleFilter.subject:type_name -> pemba.v1.SubjectFilter
 	3, // 5: pemba.v1.TupleDifference.old:type_name -> pemba.v1.Tuple
 	3, // 6: pemba.v1.TupleDifference.new:type_name -> pemba.v1.Tuple
-	7, // [7:7] is the sub-list for method output_type
-	7, // [7:7] is the sub-list for method input_type
-	7, // [7:7] is the sub-list for extension type_name
-	7, // [7:7] is the sub-list for extension extendee
-	0, // [0:7] is the sub-list for field type_name
+	0, // 7: pemba.v1.AuditCheck.object:type_name -> pemba.v1.Object
+	1, // 8: pemba.v1.AuditCheck.subject:type_name -> pemba.v1.Subject
+	9, // [9:9] is the sub-list for method output_type
+	9, // [9:9] is the sub-list for method input_type
+	9, // [9:9] is the sub-list for extension type_name
+	9, // [9:9] is the sub-list for extension extendee
+	0, // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tuple_proto_init() }
@@ -610,7 +685,7 @@ func file_pemba_v1_tuple_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tuple_proto_rawDesc), len(file_pemba_v1_tuple_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

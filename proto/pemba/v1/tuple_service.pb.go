@@ -317,6 +317,7 @@ type Precondition struct {
 	//	*Precondition_RowUnchanged_
 	//	*Precondition_SchemaUnchanged
 	//	*Precondition_UpdatesUnchanged
+	//	*Precondition_Allowed_
 	Condition     isPrecondition_Condition `protobuf_oneof:"condition"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -404,6 +405,15 @@ func (x *Precondition) GetUpdatesUnchanged() string {
 	return ""
 }
 
+func (x *Precondition) GetAllowed() *Precondition_Allowed {
+	if x != nil {
+		if x, ok := x.Condition.(*Precondition_Allowed_); ok {
+			return x.Allowed
+		}
+	}
+	return nil
+}
+
 type isPrecondition_Condition interface {
 	isPrecondition_Condition()
 }
@@ -434,6 +444,11 @@ type Precondition_UpdatesUnchanged struct {
 	UpdatesUnchanged string `protobuf:"bytes,5,opt,name=updates_unchanged,json=updatesUnchanged,proto3,oneof"`
 }
 
+type Precondition_Allowed_ struct {
+	// A subject has a permission. This makes the write an authorized write.
+	Allowed *Precondition_Allowed `protobuf:"bytes,6,opt,name=allowed,proto3,oneof"`
+}
+
 func (*Precondition_TuplesMatch) isPrecondition_Condition() {}
 
 func (*Precondition_TuplesAbsent) isPrecondition_Condition() {}
@@ -443,6 +458,8 @@ func (*Precondition_RowUnchanged_) isPrecondition_Condition() {}
 func (*Precondition_SchemaUnchanged) isPrecondition_Condition() {}
 
 func (*Precondition_UpdatesUnchanged) isPrecondition_Condition() {}
+
+func (*Precondition_Allowed_) isPrecondition_Condition() {}
 
 // WriteResponse means that the change is durable.
 type WriteResponse struct {
@@ -2359,6 +2376,95 @@ func (x *TupleChange) GetTuple() *Tuple {
 	return nil
 }
 
+// Allowed is true if a check is allowed at the write's own position in the log, on the state just
+// before the write. The caller needs the scope "check" in addition to "write".
+//
+// A denied or conditional check fails the write with the reason NOT_ALLOWED, and the error's field
+// identifies the check, as in "preconditions[0]". An evaluation error keeps its own reason.
+// Neither is stored under the request_id, so neither proves that an earlier attempt with an
+// unknown outcome has failed. Retrying a committed write returns its first result, even if the
+// check is no longer allowed.
+type Precondition_Allowed struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// See CheckRequest.object.
+	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// See CheckRequest.permission.
+	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
+	// See CheckRequest.subject.
+	Subject *Subject `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	// See CheckRequest.context_json.
+	ContextJson string `protobuf:"bytes,4,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
+	// See CheckRequest.contextual_tuples. They apply only to this check.
+	ContextualTuples []*Tuple `protobuf:"bytes,5,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Precondition_Allowed) Reset() {
+	*x = Precondition_Allowed{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Precondition_Allowed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Precondition_Allowed) ProtoMessage() {}
+
+func (x *Precondition_Allowed) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Precondition_Allowed.ProtoReflect.Descriptor instead.
+func (*Precondition_Allowed) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{2, 0}
+}
+
+func (x *Precondition_Allowed) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *Precondition_Allowed) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *Precondition_Allowed) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
+func (x *Precondition_Allowed) GetContextJson() string {
+	if x != nil {
+		return x.ContextJson
+	}
+	return ""
+}
+
+func (x *Precondition_Allowed) GetContextualTuples() []*Tuple {
+	if x != nil {
+		return x.ContextualTuples
+	}
+	return nil
+}
+
 // RowUnchanged is true if no tuple with this object and relation was written or
 // deleted after the revision of a token.
 type Precondition_RowUnchanged struct {
@@ -2375,7 +2481,7 @@ type Precondition_RowUnchanged struct {
 
 func (x *Precondition_RowUnchanged) Reset() {
 	*x = Precondition_RowUnchanged{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[28]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2387,7 +2493,7 @@ func (x *Precondition_RowUnchanged) String() string {
 func (*Precondition_RowUnchanged) ProtoMessage() {}
 
 func (x *Precondition_RowUnchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[28]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2400,7 +2506,7 @@ func (x *Precondition_RowUnchanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Precondition_RowUnchanged.ProtoReflect.Descriptor instead.
 func (*Precondition_RowUnchanged) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{2, 0}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{2, 1}
 }
 
 func (x *Precondition_RowUnchanged) GetObject() *Object {
@@ -2446,13 +2552,22 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\x10OPERATION_CREATE\x10\x01\x12\x13\n" +
 	"\x0fOPERATION_TOUCH\x10\x02\x12\x14\n" +
 	"\x10OPERATION_DELETE\x10\x03\x12\x15\n" +
-	"\x11OPERATION_REPLACE\x10\x04\"\xa9\x03\n" +
+	"\x11OPERATION_REPLACE\x10\x04\"\xc9\x05\n" +
 	"\fPrecondition\x12:\n" +
 	"\ftuples_match\x18\x01 \x01(\v2\x15.pemba.v1.TupleFilterH\x00R\vtuplesMatch\x12<\n" +
 	"\rtuples_absent\x18\x02 \x01(\v2\x15.pemba.v1.TupleFilterH\x00R\ftuplesAbsent\x12J\n" +
 	"\rrow_unchanged\x18\x03 \x01(\v2#.pemba.v1.Precondition.RowUnchangedH\x00R\frowUnchanged\x12+\n" +
 	"\x10schema_unchanged\x18\x04 \x01(\tH\x00R\x0fschemaUnchanged\x12-\n" +
-	"\x11updates_unchanged\x18\x05 \x01(\tH\x00R\x10updatesUnchanged\x1aj\n" +
+	"\x11updates_unchanged\x18\x05 \x01(\tH\x00R\x10updatesUnchanged\x12:\n" +
+	"\aallowed\x18\x06 \x01(\v2\x1e.pemba.v1.Precondition.AllowedH\x00R\aallowed\x1a\xe1\x01\n" +
+	"\aAllowed\x12(\n" +
+	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1e\n" +
+	"\n" +
+	"permission\x18\x02 \x01(\tR\n" +
+	"permission\x12+\n" +
+	"\asubject\x18\x03 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12!\n" +
+	"\fcontext_json\x18\x04 \x01(\tR\vcontextJson\x12<\n" +
+	"\x11contextual_tuples\x18\x05 \x03(\v2\x0f.pemba.v1.TupleR\x10contextualTuples\x1aj\n" +
 	"\fRowUnchanged\x12(\n" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1a\n" +
 	"\brelation\x18\x02 \x01(\tR\brelation\x12\x14\n" +
@@ -2623,7 +2738,7 @@ func file_pemba_v1_tuple_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_tuple_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_tuple_service_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_pemba_v1_tuple_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(Update_Operation)(0),             // 0: pemba.v1.Update.Operation
 	(TupleChange_Operation)(0),        // 1: pemba.v1.TupleChange.Operation
@@ -2655,90 +2770,95 @@ var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(*WatchRequest)(nil),              // 27: pemba.v1.WatchRequest
 	(*WatchResponse)(nil),             // 28: pemba.v1.WatchResponse
 	(*TupleChange)(nil),               // 29: pemba.v1.TupleChange
-	(*Precondition_RowUnchanged)(nil), // 30: pemba.v1.Precondition.RowUnchanged
-	(*SyncFence)(nil),                 // 31: pemba.v1.SyncFence
-	(*Tuple)(nil),                     // 32: pemba.v1.Tuple
-	(*TupleFilter)(nil),               // 33: pemba.v1.TupleFilter
-	(*PermissionImpact)(nil),          // 34: pemba.v1.PermissionImpact
-	(*Reason_Unknown)(nil),            // 35: pemba.v1.Reason.Unknown
-	(*Object)(nil),                    // 36: pemba.v1.Object
-	(*Subject)(nil),                   // 37: pemba.v1.Subject
-	(*Consistency)(nil),               // 38: pemba.v1.Consistency
-	(*TupleDifference)(nil),           // 39: pemba.v1.TupleDifference
-	(*Constraints)(nil),               // 40: pemba.v1.Constraints
-	(*ReplicateRequest)(nil),          // 41: pemba.v1.ReplicateRequest
-	(*ReadIndexRequest)(nil),          // 42: pemba.v1.ReadIndexRequest
-	(*ReplicateResponse)(nil),         // 43: pemba.v1.ReplicateResponse
-	(*ReadIndexResponse)(nil),         // 44: pemba.v1.ReadIndexResponse
+	(*Precondition_Allowed)(nil),      // 30: pemba.v1.Precondition.Allowed
+	(*Precondition_RowUnchanged)(nil), // 31: pemba.v1.Precondition.RowUnchanged
+	(*SyncFence)(nil),                 // 32: pemba.v1.SyncFence
+	(*Tuple)(nil),                     // 33: pemba.v1.Tuple
+	(*TupleFilter)(nil),               // 34: pemba.v1.TupleFilter
+	(*PermissionImpact)(nil),          // 35: pemba.v1.PermissionImpact
+	(*Reason_Unknown)(nil),            // 36: pemba.v1.Reason.Unknown
+	(*Object)(nil),                    // 37: pemba.v1.Object
+	(*Subject)(nil),                   // 38: pemba.v1.Subject
+	(*Consistency)(nil),               // 39: pemba.v1.Consistency
+	(*TupleDifference)(nil),           // 40: pemba.v1.TupleDifference
+	(*Constraints)(nil),               // 41: pemba.v1.Constraints
+	(*ReplicateRequest)(nil),          // 42: pemba.v1.ReplicateRequest
+	(*ReadIndexRequest)(nil),          // 43: pemba.v1.ReadIndexRequest
+	(*ReplicateResponse)(nil),         // 44: pemba.v1.ReplicateResponse
+	(*ReadIndexResponse)(nil),         // 45: pemba.v1.ReadIndexResponse
 }
 var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteRequest.updates:type_name -> pemba.v1.Update
 	4,  // 1: pemba.v1.WriteRequest.preconditions:type_name -> pemba.v1.Precondition
-	31, // 2: pemba.v1.WriteRequest.sync:type_name -> pemba.v1.SyncFence
+	32, // 2: pemba.v1.WriteRequest.sync:type_name -> pemba.v1.SyncFence
 	0,  // 3: pemba.v1.Update.operation:type_name -> pemba.v1.Update.Operation
-	32, // 4: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
-	33, // 5: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
-	33, // 6: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
-	30, // 7: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
-	6,  // 8: pemba.v1.WriteResponse.counts:type_name -> pemba.v1.WriteCounts
-	3,  // 9: pemba.v1.PreviewWriteRequest.updates:type_name -> pemba.v1.Update
-	34, // 10: pemba.v1.PreviewWriteResponse.permissions:type_name -> pemba.v1.PermissionImpact
-	9,  // 11: pemba.v1.PreviewWriteResponse.kept:type_name -> pemba.v1.KeptAccess
-	35, // 12: pemba.v1.PreviewWriteResponse.unknown:type_name -> pemba.v1.Reason.Unknown
-	36, // 13: pemba.v1.KeptAccess.object:type_name -> pemba.v1.Object
-	37, // 14: pemba.v1.KeptAccess.subject:type_name -> pemba.v1.Subject
-	38, // 15: pemba.v1.CompleteIdRequest.consistency:type_name -> pemba.v1.Consistency
-	36, // 16: pemba.v1.CompleteIdResponse.objects:type_name -> pemba.v1.Object
-	3,  // 17: pemba.v1.OrderUpdatesRequest.updates:type_name -> pemba.v1.Update
-	14, // 18: pemba.v1.OrderUpdatesResponse.updates:type_name -> pemba.v1.OrderedUpdate
-	33, // 19: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
-	39, // 20: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
-	33, // 21: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
-	38, // 22: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
-	32, // 23: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
-	33, // 24: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
-	22, // 25: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
-	23, // 26: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
-	32, // 27: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
-	6,  // 28: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
-	38, // 29: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
-	33, // 30: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
-	32, // 31: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
-	40, // 32: pemba.v1.ExportResponse.constraints:type_name -> pemba.v1.Constraints
-	33, // 33: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
-	29, // 34: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
-	1,  // 35: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
-	32, // 36: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
-	36, // 37: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
-	2,  // 38: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
-	7,  // 39: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
-	10, // 40: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
-	17, // 41: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
-	19, // 42: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
-	21, // 43: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
-	12, // 44: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
-	15, // 45: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
-	25, // 46: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
-	27, // 47: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
-	41, // 48: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
-	42, // 49: pemba.v1.TupleService.ReadIndex:input_type -> pemba.v1.ReadIndexRequest
-	5,  // 50: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
-	8,  // 51: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
-	11, // 52: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
-	18, // 53: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
-	20, // 54: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
-	24, // 55: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
-	13, // 56: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
-	16, // 57: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
-	26, // 58: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
-	28, // 59: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
-	43, // 60: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
-	44, // 61: pemba.v1.TupleService.ReadIndex:output_type -> pemba.v1.ReadIndexResponse
-	50, // [50:62] is the sub-list for method output_type
-	38, // [38:50] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	33, // 4: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
+	34, // 5: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
+	34, // 6: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
+	31, // 7: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
+	30, // 8: pemba.v1.Precondition.allowed:type_name -> pemba.v1.Precondition.Allowed
+	6,  // 9: pemba.v1.WriteResponse.counts:type_name -> pemba.v1.WriteCounts
+	3,  // 10: pemba.v1.PreviewWriteRequest.updates:type_name -> pemba.v1.Update
+	35, // 11: pemba.v1.PreviewWriteResponse.permissions:type_name -> pemba.v1.PermissionImpact
+	9,  // 12: pemba.v1.PreviewWriteResponse.kept:type_name -> pemba.v1.KeptAccess
+	36, // 13: pemba.v1.PreviewWriteResponse.unknown:type_name -> pemba.v1.Reason.Unknown
+	37, // 14: pemba.v1.KeptAccess.object:type_name -> pemba.v1.Object
+	38, // 15: pemba.v1.KeptAccess.subject:type_name -> pemba.v1.Subject
+	39, // 16: pemba.v1.CompleteIdRequest.consistency:type_name -> pemba.v1.Consistency
+	37, // 17: pemba.v1.CompleteIdResponse.objects:type_name -> pemba.v1.Object
+	3,  // 18: pemba.v1.OrderUpdatesRequest.updates:type_name -> pemba.v1.Update
+	14, // 19: pemba.v1.OrderUpdatesResponse.updates:type_name -> pemba.v1.OrderedUpdate
+	34, // 20: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
+	40, // 21: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
+	34, // 22: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
+	39, // 23: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
+	33, // 24: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
+	34, // 25: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
+	22, // 26: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
+	23, // 27: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
+	33, // 28: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
+	6,  // 29: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
+	39, // 30: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
+	34, // 31: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
+	33, // 32: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
+	41, // 33: pemba.v1.ExportResponse.constraints:type_name -> pemba.v1.Constraints
+	34, // 34: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
+	29, // 35: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
+	1,  // 36: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
+	33, // 37: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
+	37, // 38: pemba.v1.Precondition.Allowed.object:type_name -> pemba.v1.Object
+	38, // 39: pemba.v1.Precondition.Allowed.subject:type_name -> pemba.v1.Subject
+	33, // 40: pemba.v1.Precondition.Allowed.contextual_tuples:type_name -> pemba.v1.Tuple
+	37, // 41: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
+	2,  // 42: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
+	7,  // 43: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
+	10, // 44: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
+	17, // 45: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
+	19, // 46: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
+	21, // 47: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
+	12, // 48: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
+	15, // 49: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
+	25, // 50: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
+	27, // 51: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
+	42, // 52: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
+	43, // 53: pemba.v1.TupleService.ReadIndex:input_type -> pemba.v1.ReadIndexRequest
+	5,  // 54: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
+	8,  // 55: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
+	11, // 56: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
+	18, // 57: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
+	20, // 58: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
+	24, // 59: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
+	13, // 60: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
+	16, // 61: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
+	26, // 62: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
+	28, // 63: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
+	44, // 64: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
+	45, // 65: pemba.v1.TupleService.ReadIndex:output_type -> pemba.v1.ReadIndexResponse
+	54, // [54:66] is the sub-list for method output_type
+	42, // [42:54] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tuple_service_proto_init() }
@@ -2758,6 +2878,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 		(*Precondition_RowUnchanged_)(nil),
 		(*Precondition_SchemaUnchanged)(nil),
 		(*Precondition_UpdatesUnchanged)(nil),
+		(*Precondition_Allowed_)(nil),
 	}
 	file_pemba_v1_tuple_service_proto_msgTypes[19].OneofWrappers = []any{
 		(*ImportRequest_Start)(nil),
@@ -2769,7 +2890,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tuple_service_proto_rawDesc), len(file_pemba_v1_tuple_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -18,6 +18,12 @@ class Alarm(TypedDict):
     detail: str
 
 
+class AuditCheck(TypedDict):
+    object: NotRequired[ObjectRef]
+    permission: str
+    subject: NotRequired[Subject]
+
+
 class AuditRecord(TypedDict):
     id: str
     kind: AuditRecordKind
@@ -45,6 +51,7 @@ class AuditRecord(TypedDict):
     metadataCut: bool
     contextsOmitted: bool
     correlationId: str
+    checks: list[AuditCheck]
 
 
 AuditRecordKind = Literal[
@@ -659,6 +666,7 @@ class ReasonWritten(TypedDict):
     caller: str
     revision: str
     reason: str
+    checks: list[AuditCheck]
 
 
 class RefusedCall(TypedDict):

@@ -13,6 +13,12 @@ export interface Alarm {
   detail: string;
 }
 
+export interface AuditCheck {
+  object?: ObjectRef;
+  permission: string;
+  subject?: Subject;
+}
+
 export interface AuditRecord {
   id: string;
   kind: AuditRecordKind;
@@ -40,6 +46,7 @@ export interface AuditRecord {
   metadataCut: boolean;
   contextsOmitted: boolean;
   correlationId: string;
+  checks: AuditCheck[];
 }
 
 export type AuditRecordKind =
@@ -636,6 +643,7 @@ export interface ReasonWritten {
   caller: string;
   revision: string;
   reason: string;
+  checks: AuditCheck[];
 }
 
 export interface RefusedCall {
