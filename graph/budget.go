@@ -30,8 +30,6 @@ const (
 	// skippedPerRead is the number of skipped versions that count as one read against the limit.
 	// Skipping is cheaper than reading, and a row that is written often has many old versions.
 	skippedPerRead = 16
-	// maxSkippedPerPause is the largest number of versions that are skipped between two pauses.
-	maxSkippedPerPause = 4096
 )
 
 // hasEnded reports whether the walk must stop. The functions of the walk then return the value aborted.
@@ -59,9 +57,9 @@ func (w *walk) skip(n int) bool {
 	if n == 0 {
 		return !w.hasEnded()
 	}
-	before := w.skipped / maxSkippedPerPause
+	before := w.skipped / w.g.thresholds.MaxSkippedPerPause
 	w.skipped += n
-	if w.skipped/maxSkippedPerPause != before {
+	if w.skipped/w.g.thresholds.MaxSkippedPerPause != before {
 		return w.checkLimits()
 	}
 	w.schedulePause()

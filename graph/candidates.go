@@ -50,8 +50,8 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 	defer w.end()
 	// An operand with an arrow over the caller's relations is preferred, because few candidates then describe many objects.
 	arrows := arrowFinder{g: g, through: shapes, hasArrow: map[int32]bool{}}
-	operands := newOperandChooser(w, maxEstimateReads, "")
-	operands.prefer, operands.maxSize = arrows.firstWithArrow, maxNarrowedCandidates
+	operands := newOperandChooser(w, g.thresholds.MaxEstimateReads, "")
+	operands.prefer, operands.maxSize = arrows.firstWithArrow, g.thresholds.MaxNarrowedCandidates
 	var total Cost
 	for {
 		plan := newCandidatePlan(g, r.Program, shapes, operands)
@@ -68,13 +68,9 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 		}
 		// An operand that covers fewer objects may need more candidates: one for each object, instead of one for
 		// their folder. So try again with the preferred operands.
-		operands = &operandChooser{w: w, prefer: arrows.firstWithArrow, estimates: maxEstimates}
+		operands = &operandChooser{w: w, prefer: arrows.firstWithArrow, estimates: g.thresholds.MaxEstimates}
 	}
 }
-
-// maxNarrowedCandidates is the size up to which a narrow operand replaces the preferred one. It is the default
-// limit of candidates.
-const maxNarrowedCandidates = 10_000
 
 // collect lists the candidates of a complete plan for the question q, which r has resolved.
 func (p *candidatePlan) collect(

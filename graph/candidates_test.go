@@ -6,12 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 func TestListCandidates_TakesTheNarrowSideOfAnIntersection(t *testing.T) {
 	var tuples strings.Builder
-	for i := range maxEstimateReads + 1 {
+	for i := range threshold.Default().MaxEstimateReads + 1 {
 		fmt.Fprintf(&tuples, "project:p%d#organization@organization:large\nproject:p%[1]d#viewer@group:all#member\n", i)
 	}
 	for i := range 3 {
@@ -60,7 +61,7 @@ func TestListCandidates_TakesTheNarrowSideOfAnIntersection(t *testing.T) {
 				got = append(got, c.Relation+" "+c.Subject.String())
 			}
 			// There are at most four operands.
-			if err != nil || !slices.Equal(got, want) || cost.Reads > 4*maxEstimateReads+100 {
+			if err != nil || !slices.Equal(got, want) || cost.Reads > 4*threshold.Default().MaxEstimateReads+100 {
 				t.Errorf("%s of %s: got %q, %v after %d reads, want %q", permission, user, got, err, cost.Reads, want)
 			}
 		}

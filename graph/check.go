@@ -162,7 +162,7 @@ func (w *walk) toAnswer(v value, program int32, object store.ObjectID, out *Answ
 // reports false at the end of the row, or if the question has ended.
 func (w *walk) step(it *store.Iter) bool {
 	for {
-		found, more := it.NextWithin(maxSkippedPerPause)
+		found, more := it.NextWithin(w.g.thresholds.MaxSkippedPerPause)
 		if n := it.Skipped(); n > 0 && !w.skip(n) {
 			return false
 		}

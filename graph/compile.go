@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -12,20 +13,11 @@ import (
 
 // These limits ensure that a large schema compiles in bounded time to a graph of proportional size.
 const (
-	// maxInlined limits the programs that are inlined into one union.
-	maxInlined = 64
-	// maxIncluded limits the length of the result of compiler.included.
-	maxIncluded = 64
-	// maxCoverSteps limits the work of deciding whether an arrow in a union is redundant.
-	maxCoverSteps = 1 << 12
 	// maxHops limits the hops of all distinct arrows. A schema with more is rejected.
 	maxHops = 1 << 20
 	// maxHopUses limits the hops when every occurrence of an arrow is counted. A schema with more is
 	// rejected.
 	maxHopUses = 1 << 23
-	// maxVisits is the number of visited expressions and shapes after which only small stored relations
-	// are inlined.
-	maxVisits = 1 << 23
 )
 
 // Compile turns a validated schema into a graph. It adds the names and shapes of the schema to
@@ -36,9 +28,18 @@ func Compile(s *schema.Schema, symbols *store.Symbols) (*Graph, error) {
 
 // CompileWithPauses works like Compile, and calls pause as a schema.Pauser does. If pause returns an
 // error, the compilation stops with that error.
-func CompileWithPauses(pause schema.Pauser, s *schema.Schema, symbols *store.Symbols) (g *Graph, err error) {
+func CompileWithPauses(pause schema.Pauser, s *schema.Schema, symbols *store.Symbols) (*Graph, error) {
+	return compileWith(pause, s, symbols, threshold.Default())
+}
+
+// CompileWithThresholds works like Compile, with other thresholds than the defaults. Only tests use it.
+func CompileWithThresholds(s *schema.Schema, symbols *store.Symbols, t threshold.Set) (*Graph, error) {
+	return compileWith(pace.Never, s, symbols, t)
+}
+
+func compileWith(pause schema.Pauser, s *schema.Schema, symbols *store.Symbols, t threshold.Set) (g *Graph, err error) {
 	err = pace.Run(pause, func(pacer *pace.Pacer) error {
-		c, err := newCompiler(pacer, s, symbols)
+		c, err := newCompiler(pacer, s, symbols, t)
 		if err != nil {
 			return err
 		}
@@ -52,7 +53,7 @@ func CompileWithPauses(pause schema.Pauser, s *schema.Schema, symbols *store.Sym
 // of Compile. If symbols gives the names and shapes of the schema the numbers that they have in g,
 // the two graphs share their memory, and Recompile skips most of the work.
 func (g *Graph) Recompile(symbols *store.Symbols) (*Graph, error) {
-	c, err := newCompiler(pace.Unpaced(), g.schema, symbols)
+	c, err := newCompiler(pace.Unpaced(), g.schema, symbols, g.thresholds)
 	if err != nil {
 		return nil, err
 	}
@@ -75,15 +76,15 @@ func (g *Graph) hasSameSymbols(other *Graph) bool {
 
 // newCompiler declares the types, relations and shapes of s. This is the only step of the
 // compilation that uses the symbol table.
-func newCompiler(pacer *pace.Pacer, s *schema.Schema, symbols *store.Symbols) (*compiler, error) {
-	g := &Graph{id: graphCount.Add(1), schema: s, lowered: schema.Lower(s), syms: symbols}
+func newCompiler(pacer *pace.Pacer, s *schema.Schema, symbols *store.Symbols, t threshold.Set) (*compiler, error) {
+	g := &Graph{id: graphCount.Add(1), schema: s, lowered: schema.Lower(s), syms: symbols, thresholds: t}
 	g.typeIndex = map[string]int32{}
 	g.caveats = map[string]*schema.CompiledCaveat{}
 	g.depends.Store(&map[dependsKey]dependsOn{})
 	g.reverseIndexes.Store(&map[goal]*reverseIndex{})
 	c := &compiler{g: g, pacer: pacer, arrows: map[arrowID]span{}, shared: map[sharedRewrite]int32{}}
 	parts := g.lowered.Parts()
-	g.allowance = allowanceOf(parts)
+	g.allowance = allowanceOf(parts, t.MinAllowance)
 	g.compiledBytes = parts.TreeBytes + parts.CaveatBytes
 	c.ownBytes = (parts.Relations+parts.Terms)*ownTermBytes + parts.Uses*useBytes
 	if err := c.declare(); err != nil {
@@ -137,7 +138,7 @@ type compiler struct {
 	// inlines counts that program and the programs that were inlined into it.
 	inlines int
 
-	// hopUses and visits count towards maxHopUses and maxVisits.
+	// hopUses and visits count towards maxHopUses and MaxVisits.
 	hopUses int
 	visits  int
 	// ownBytes is the part of the rewrites' memory that the schema needs without inlining.

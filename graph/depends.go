@@ -54,9 +54,6 @@ func (g *Graph) dependencies(r *Resolved) dependsOn {
 	return g.dependsOn(key)
 }
 
-// maxDepends is the number of entries at which the cache of dependsOn is emptied.
-const maxDepends = 4096
-
 // dependsOn returns the dependencies for key, and computes them if they are not cached. It updates a
 // copy of the cache, so that readers never wait. If two updates collide, one entry is lost and is
 // computed again later.
@@ -73,7 +70,7 @@ func (g *Graph) dependsOn(key dependsKey) dependsOn {
 	for _, entry := range known {
 		size += entry.bytes()
 	}
-	if len(known) < maxDepends && size <= g.allowance {
+	if len(known) < g.thresholds.MaxDepends && size <= g.allowance {
 		maps.Copy(next, known)
 	} else {
 		size = found.bytes()

@@ -105,7 +105,7 @@ func (s *pathSearch) extend(d *derivation, u use) *derivation {
 		paths: d.paths, bans: d.bans, doubt: d.doubt | u.doubt, isTruncated: d.isTruncated,
 	}
 	if u.ban != nil {
-		out.bans = appendNew(out.bans, []*ban{u.ban}, &out.isTruncated)
+		out.bans = appendNew(out.bans, []*ban{u.ban}, s.w.g.thresholds.MaxGrantPaths, &out.isTruncated)
 	}
 	if t := u.branch.tuple; t != nil {
 		out.paths = make([]*link, len(d.paths))
@@ -122,22 +122,22 @@ func (s *pathSearch) extend(d *derivation, u use) *derivation {
 }
 
 // join returns the derivation that needs both a and b.
-func join(a, b *derivation) *derivation {
+func (s *pathSearch) join(a, b *derivation) *derivation {
 	out := &derivation{below: [2]*derivation{a, b}, doubt: a.doubt | b.doubt, isTruncated: a.isTruncated || b.isTruncated}
-	out.paths = appendNew(a.paths, b.paths, &out.isTruncated)
-	out.bans = appendNew(a.bans, b.bans, &out.isTruncated)
+	out.paths = appendNew(a.paths, b.paths, s.w.g.thresholds.MaxGrantPaths, &out.isTruncated)
+	out.bans = appendNew(a.bans, b.bans, s.w.g.thresholds.MaxGrantPaths, &out.isTruncated)
 	return out
 }
 
 // appendNew returns the elements of both lists, each once, and changes neither list. It keeps at most
-// MaxGrantPaths elements, and sets isTruncated if there are more.
-func appendNew[T comparable](list, more []T, isTruncated *bool) []T {
+// limit elements, and sets isTruncated if there are more.
+func appendNew[T comparable](list, more []T, limit int, isTruncated *bool) []T {
 	list = slices.Clip(list)
 	for _, element := range more {
 		switch {
 		case slices.Contains(list, element):
 			// The list already has it.
-		case len(list) == MaxGrantPaths:
+		case len(list) == limit:
 			*isTruncated = true
 		default:
 			list = append(list, element)

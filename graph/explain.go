@@ -75,9 +75,6 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Question) (*Explan
 	return e, err
 }
 
-// maxExplained limits the reads of an explanation, which keeps every tuple that it reads in memory.
-const maxExplained = 500_000
-
 // hasReasons reports whether err is an error of Check that an explanation can trace to its cause.
 func hasReasons(err error) bool {
 	var limit *LimitError

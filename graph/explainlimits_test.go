@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/test/harness"
 )
@@ -94,8 +95,8 @@ func TestExplain_StepsAreBounded(t *testing.T) {
 	grow("g", 3)
 	w := newWorld(t, basic, b.String()+"group:g.0.0.0#member@user:ann\ndoc:a#viewer@group:g#member\ndoc:a#banned@group:g#member\n")
 	e := w.explain("doc:a#see@user:eve")
-	if n := count(e.Root); n > maxSteps+maxShown || n < maxSteps/10 {
-		t.Errorf("got %d steps, want between %d and %d", n, maxSteps/10, maxSteps+maxShown)
+	if n := count(e.Root); n > threshold.Default().MaxSteps+threshold.Default().MaxShown || n < threshold.Default().MaxSteps/10 {
+		t.Errorf("got %d steps, want between %d and %d", n, threshold.Default().MaxSteps/10, threshold.Default().MaxSteps+threshold.Default().MaxShown)
 	}
 	if text := textOf(e); !strings.Contains(text, noteFull) || !strings.Contains(text, "minus banned") {
 		t.Errorf("got\n%.2000s\nwant a shortened explanation that still shows the exclusion", text)

@@ -41,7 +41,7 @@ func (x *explainer) unreachable(s *Step) *Step {
 // it is an internal error, which ends the explanation.
 func (x *explainer) markUnproved(s *Step, a atom) {
 	s.Note = "omitted: the path that allows it is too long"
-	if x.err == nil && !x.isPartial() && x.work <= maxPathWork {
+	if x.err == nil && !x.isPartial() && x.work <= x.w.g.thresholds.MaxPathWork {
 		x.err = fmt.Errorf("%s is allowed, but not by its parts", x.w.nameOf(a))
 	}
 }

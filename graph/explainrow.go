@@ -172,9 +172,6 @@ func (x *explainer) usersetDepth(program int32, depth int) int {
 	return depth + 1
 }
 
-// maxShown limits the tuples that are shown for one relation or arrow.
-const maxShown = 20
-
 // topEdges holds the tuples to show for a relation or arrow: those that come closest to deciding it.
 type topEdges struct {
 	edges []edge
@@ -217,7 +214,7 @@ type chooser struct {
 	isMin bool
 	// n is the number of tuples seen.
 	n int
-	// best holds up to maxShown tuples for each truth value.
+	// best holds up to MaxShown tuples for each truth value.
 	best [aborted + 1][]edge
 	// counts holds the number of tuples for each Outcome.
 	counts [OutcomeAllowed + 1]int
@@ -228,7 +225,7 @@ type chooser struct {
 
 func (c *chooser) add(f edge) {
 	c.n++
-	if l := f.bounds.high.truth; len(c.best[l]) < maxShown {
+	if l := f.bounds.high.truth; len(c.best[l]) < c.x.w.g.thresholds.MaxShown {
 		c.best[l] = append(c.best[l], f)
 	}
 	c.counts[c.x.outcome(f.bounds)]++
@@ -247,7 +244,7 @@ func (c *chooser) choose() (shown []edge, rest string) {
 		slices.Reverse(order)
 	}
 	for _, fs := range order {
-		shown = append(shown, fs[:min(len(fs), maxShown-len(shown))]...)
+		shown = append(shown, fs[:min(len(fs), c.x.w.g.thresholds.MaxShown-len(shown))]...)
 	}
 	if len(shown) == c.n {
 		return shown, ""

@@ -9,9 +9,6 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxSteps is the approximate limit on the steps of an explanation.
-const maxSteps = 2000
-
 // position is the position of a step in an explanation.
 type position struct {
 	// depth counts the moves from object to object between the root and the step.
@@ -20,7 +17,7 @@ type position struct {
 	level int
 }
 
-// show builds the steps for root. If they exceed maxSteps, it starts over with fewer levels, so that it is
+// show builds the steps for root. If they exceed MaxSteps, it starts over with fewer levels, so that it is
 // the steps far from the question that are left out.
 func (x *explainer) show(root atom) *Step {
 	var s *Step
@@ -28,7 +25,7 @@ func (x *explainer) show(root atom) *Step {
 		x.stepCount, x.levels = 0, levels
 		clear(x.shown)
 		s = x.atom(root, position{})
-		if x.stepCount < maxSteps {
+		if x.stepCount < x.w.g.thresholds.MaxSteps {
 			break
 		}
 	}
@@ -37,7 +34,7 @@ func (x *explainer) show(root atom) *Step {
 
 // isFull reports whether a step at this position must be shown without its children.
 func (x *explainer) isFull(pos position) bool {
-	return x.stepCount >= maxSteps || pos.level >= x.levels
+	return x.stepCount >= x.w.g.thresholds.MaxSteps || pos.level >= x.levels
 }
 
 // atom explains one relation or permission of one object.
@@ -114,8 +111,8 @@ func (x *explainer) part(a atom, e schema.Expr, pos position) *Step {
 	x.stepCount++
 	s := &Step{Text: clip(schema.PrintExpr(e))}
 	x.setOutcome(s, x.evaluatePart(a, e, pos))
-	// atom stops descending at maxSteps. This limit also cuts off a single huge expression.
-	if x.stepCount >= 2*maxSteps {
+	// atom stops descending at MaxSteps. This limit also cuts off a single huge expression.
+	if x.stepCount >= 2*x.w.g.thresholds.MaxSteps {
 		s.Kind, s.Note = StepSkipped, noteFull
 		return s
 	}
@@ -178,7 +175,7 @@ func (x *explainer) addGrant(parent, operand *Step, p part, depth int) {
 		return
 	}
 	var d *derivation
-	if x.work <= maxPathWork {
+	if x.work <= x.w.g.thresholds.MaxPathWork {
 		d = x.derive(p, depth, operand.Outcome)
 	}
 	operand.Grant = x.grantOf(d)

@@ -107,7 +107,7 @@ func newExplainer(ctx context.Context, g *Graph, v store.View, r *Resolved, subj
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, r)
 	w.reusesMemo = true
-	w.limits.Reads = min(w.limits.Reads, maxExplained)
+	w.limits.Reads = min(w.limits.Reads, g.thresholds.MaxExplained)
 	w.schedulePause()
 	return &explainer{
 		w:          w,

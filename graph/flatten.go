@@ -109,12 +109,12 @@ func (c *compiler) inline(terms []int32, p int32, e *schema.Ref, inUnion bool) (
 		return terms, err
 	}
 	isStored := c.g.programs[q].source.Rewrite == nil
-	isSpent := c.visits >= maxVisits
+	isSpent := c.visits >= c.g.thresholds.MaxVisits
 	var canInline bool
 	if isStored {
-		canInline = !isSpent || len(c.g.shapesOf(q)) <= maxInlined
+		canInline = !isSpent || len(c.g.shapesOf(q)) <= c.g.thresholds.MaxInlined
 	} else {
-		isFull := isSpent || c.inlines >= maxInlined || c.isAllowanceSpent()
+		isFull := isSpent || c.inlines >= c.g.thresholds.MaxInlined || c.isAllowanceSpent()
 		canInline = inUnion && c.isUnion(q) && !isFull
 	}
 	if !canInline {
@@ -141,13 +141,13 @@ func (c *compiler) isUnion(q int32) bool {
 }
 
 // included returns p and the programs that p refers to through unions alone. Every subject that one of
-// them allows is also allowed by p. The result may be incomplete, and has at most maxIncluded elements.
+// them allows is also allowed by p. The result may be incomplete, and has at most MaxIncluded elements.
 func (c *compiler) included(p int32) []int32 {
 	if found := c.inclusion[p]; found != nil {
 		return found
 	}
 	found := []int32{p}
-	for i := 0; i < len(found) && c.visits < maxVisits; i++ {
+	for i := 0; i < len(found) && c.visits < c.g.thresholds.MaxVisits; i++ {
 		if q := found[i]; c.isUnion(q) {
 			c.addRefs(q, c.g.programs[q].source.Rewrite, &found)
 		}
@@ -163,7 +163,7 @@ func (c *compiler) addRefs(p int32, e schema.Expr, found *[]int32) {
 	switch e := e.(type) {
 	case *schema.Ref:
 		q, err := c.relation(p, e.Name)
-		if err == nil && len(*found) < maxIncluded && !slices.Contains(*found, q) {
+		if err == nil && len(*found) < c.g.thresholds.MaxIncluded && !slices.Contains(*found, q) {
 			*found = append(*found, q)
 		}
 	case *schema.Union:
@@ -206,7 +206,7 @@ func (c *compiler) union(terms []int32) int32 {
 func (c *compiler) withoutCovered(terms []int32, arrows int) []int32 {
 	for i := 0; i < len(terms); {
 		r := c.g.rewrites[terms[i]]
-		if r.op == opArrow && int(r.to-r.from)*arrows*arrows <= maxCoverSteps && c.isCovered(terms[i], terms) {
+		if r.op == opArrow && int(r.to-r.from)*arrows*arrows <= c.g.thresholds.MaxCoverSteps && c.isCovered(terms[i], terms) {
 			terms = slices.Delete(terms, i, i+1)
 		} else {
 			i++

@@ -38,14 +38,6 @@ type Grants struct {
 	Reads int
 }
 
-const (
-	// MaxGrantPaths limits the paths of one grant, and maxPathTuples the tuples of one path.
-	MaxGrantPaths = 16
-	maxPathTuples = 1000
-	// maxGrantsTuples limits the tuples on the paths of Grants.List. The first grant may exceed it.
-	maxGrantsTuples = 2000
-)
-
 // Grants answers q as Check does, and returns up to limit grants. limit must be at least 1. If the check
 // fails, Grants returns its error, and only Reads is set in the result.
 //
@@ -92,7 +84,7 @@ func (x *explainer) grants(root atom, decision Decision, limit int) Grants {
 		for _, path := range slices.Concat(grant.Paths, grant.Excluded) {
 			tuples += len(path)
 		}
-		if i > 0 && (grant.Truncated || tuples > maxGrantsTuples) {
+		if i > 0 && (grant.Truncated || tuples > x.w.g.thresholds.MaxGrantsTuples) {
 			out.HasMore = true
 			break
 		}
@@ -113,22 +105,22 @@ func (x *explainer) grantOf(d *derivation) *Grant {
 		banned := x.derive(b.part, b.depth, b.outcome)
 		grant.Truncated = grant.Truncated || banned == nil || banned.isTruncated
 		if banned != nil {
-			excluded = appendNew(excluded, banned.paths, &grant.Truncated)
+			excluded = appendNew(excluded, banned.paths, x.w.g.thresholds.MaxGrantPaths, &grant.Truncated)
 		}
 	}
 	for _, path := range slices.Concat(d.paths, excluded) {
-		grant.Truncated = grant.Truncated || path.len() > maxPathTuples
+		grant.Truncated = grant.Truncated || path.len() > x.w.g.thresholds.MaxPathTuples
 	}
 	grant.Paths, grant.Excluded = x.stepsOf(d.paths), x.stepsOf(excluded)
 	return grant
 }
 
 // stepsOf returns the steps of each path, from the subject to the object. It leaves out the beginning of a path
-// that exceeds maxPathTuples.
+// that exceeds MaxPathTuples.
 func (x *explainer) stepsOf(paths []*link) (chains [][]*Step) {
 	for _, path := range paths {
 		var chain []*Step
-		for ; path != nil && len(chain) < maxPathTuples; path = path.rest {
+		for ; path != nil && len(chain) < x.w.g.thresholds.MaxPathTuples; path = path.rest {
 			t := path.tuple
 			if x.pathSteps[t.key()] == nil {
 				x.pathSteps[t.key()] = x.tupleStep(t.atom, &t.edge, exactly(t.edge.rowTuple.value))

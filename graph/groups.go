@@ -14,10 +14,6 @@ import (
 // nor expiries, and whose usersets are all of group relations too. Its family consists of the relation
 // itself and the relations from which it takes members, directly or indirectly.
 
-// maxGroups limits the number of groups in a closure. If the subjects are in more groups, the walk
-// instead visits the groups that the object names, narrowed by a search from the subjects.
-const maxGroups = 64
-
 // group is an object together with a group relation, such as group:eng#member.
 type group struct {
 	program int32
@@ -77,18 +73,14 @@ func (g *Graph) findFamilies(pacer *pace.Pacer, users [][]int32) {
 	}
 }
 
-// maxFamily limits the number of relations in a family. A relation with a larger family is not treated
-// as a group relation.
-const maxFamily = 16
-
-// familyOf returns the family of the group relation p, or nil if it is larger than maxFamily.
+// familyOf returns the family of the group relation p, or nil if it is larger than MaxFamily.
 func (g *Graph) familyOf(pacer *pace.Pacer, p int32) []int32 {
 	family := []int32{p}
 	for i := 0; i < len(family); i++ {
 		pacer.Step(1 + len(g.shapesOf(family[i])))
 		for _, s := range g.shapesOf(family[i]) {
 			if s.form == userset && !slices.Contains(family, s.program) {
-				if len(family) == maxFamily {
+				if len(family) == g.thresholds.MaxFamily {
 					return nil
 				}
 				family = append(family, s.program)
@@ -244,7 +236,7 @@ func (w *walk) addParents(from int, p int32, sh *shape, subject store.ObjectID) 
 	if !w.chargeRead() {
 		return false
 	}
-	plain, ok := w.view.PlainObjects(subject, sh.id, maxGroups+1, w.groups.found[:0])
+	plain, ok := w.view.PlainObjects(subject, sh.id, w.g.thresholds.MaxGroups+1, w.groups.found[:0])
 	w.groups.found = plain
 	if !ok {
 		return w.addAllParents(from, p, sh, subject)
@@ -267,7 +259,7 @@ func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.ObjectI
 	it := w.view.Reverse(subject, sh.id)
 	for read := 0; w.step(&it); read++ {
 		f := it.Version()
-		if read > maxGroups || !w.chargeRead() {
+		if read > w.g.thresholds.MaxGroups || !w.chargeRead() {
 			return false
 		}
 		// A group relation allows neither caveats nor expiries, so tuples that have one are ignored.
@@ -283,7 +275,7 @@ func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.ObjectI
 
 // addGroup appends a group to the closure that begins at from. It reports false if the closure is full.
 func (w *walk) addGroup(from int, m group) bool {
-	if len(w.groups.all)-from == maxGroups {
+	if len(w.groups.all)-from == w.g.thresholds.MaxGroups {
 		return false
 	}
 	w.groups.all = append(w.groups.all, m)

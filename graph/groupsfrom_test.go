@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/graph/threshold"
 )
 
 func TestGroups_AreFoundFromTheSubject(t *testing.T) {
@@ -34,7 +36,7 @@ func TestGroups_AreFoundFromTheSubject(t *testing.T) {
 
 func TestGroups_TooManyFallBackToTheForwardWalk(t *testing.T) {
 	var tuples strings.Builder
-	for i := range 2 * maxGroups {
+	for i := range 2 * threshold.Default().MaxGroups {
 		fmt.Fprintf(&tuples, "group:g%d#member@user:ann\n", i)
 	}
 	newWorld(t, basic, tuples.String()+"doc:a#viewer@group:g3#member\ngroup:h#member@group:g9#member\ndoc:b#viewer@group:h#member").expect(`

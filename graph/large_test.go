@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -30,7 +31,7 @@ func TestCompile_LongChainsStayCheap(t *testing.T) {
 }
 
 func TestCompile_ManyKindsShareBits(t *testing.T) {
-	const n = maxKinds + 100
+	n := 1<<threshold.Default().KindBits + 100
 	var b, tuples strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, "definition t%d { relation r: t%d | t%d#r; permission p = r + r->p }\n", i, (i+1)%n, (i+1)%n)

@@ -12,9 +12,6 @@ type decider struct {
 	warm bool
 }
 
-// maxReusedEntries is the size of the memo at which a decider discards it.
-const maxReusedEntries = 1 << 14
-
 // decide checks a program on object n, as if the object were depth steps away from the start of a check.
 // Each decision has the read limit of a single check, and its reads also count towards the list's limit.
 func (l *list) decide(d *decider, program int32, n store.ObjectID, depth int) (a Answer, err error) {
@@ -77,7 +74,7 @@ func (l *list) finishDecision(d *decider) {
 // nextDecision prepares a walk for another decision.
 func (w *walk) nextDecision(depth int) {
 	w.steps, w.reads, w.searchReads, w.skipped, w.caveats.time = 0, 0, 0, 0, 0
-	w.narrowing.nextDecision()
+	w.narrowing.nextDecision(w.g.thresholds.IdleTuples)
 	w.depth = depth
 	w.err = nil
 	w.schedulePause()
@@ -89,7 +86,7 @@ func (w *walk) nextDecision(depth int) {
 // too large, or if the bits for missing parameters are used up.
 func (w *walk) isReusable() bool {
 	return w.err == nil && len(w.causes) == 0 && len(w.caveats.missing) <= sharedMissingBit &&
-		len(w.memo.entries) < maxReusedEntries && len(w.caveats.values) < maxReusedEntries
+		len(w.memo.entries) < w.g.thresholds.MaxReusedEntries && len(w.caveats.values) < w.g.thresholds.MaxReusedEntries
 }
 
 // reset makes w forget all values and errors, but keeps its question and its searches from the subjects.

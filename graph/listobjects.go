@@ -105,7 +105,7 @@ type origin struct {
 func (l *objectList) chooseIndex() {
 	l.index = l.g.reverseIndexOf(goal(l.r.Program))
 	if l.index.hasChoices {
-		c := newOperandChooser(l.rows, maxEstimateReads, l.choices)
+		c := newOperandChooser(l.rows, l.g.thresholds.MaxEstimateReads, l.choices)
 		l.index = l.g.buildReverseIndex(goal(l.r.Program), c.fromSubjects)
 		l.choices = c.choices()
 		l.rows.narrowing.memory.release()

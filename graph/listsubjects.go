@@ -302,7 +302,7 @@ func (l *subjectList) intersection(i int32, n store.ObjectID, c certainty, s ste
 // narrowOperand returns the operand of intersection i that leads to the fewest subjects, and records new choices.
 func (l *subjectList) narrowOperand(i int32, n store.ObjectID) int32 {
 	if l.operands == nil {
-		l.operands = newOperandChooser(l.rows, maxEstimateReads, l.choices)
+		l.operands = newOperandChooser(l.rows, l.g.thresholds.MaxEstimateReads, l.choices)
 	}
 	before := l.operands.estimates
 	operand := l.operands.fromObject(i, n)

@@ -3,15 +3,13 @@ package graph
 import (
 	"unsafe"
 
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/schema"
 )
 
 // A graph has three kinds of memory. What every compilation needs follows from the parts of the schema.
 // Inlining and searches are optional, and each stops when it has used the graph's allowance. Caches are
 // filled by questions, and each is emptied when it has used the allowance.
-
-// minAllowance is the smallest allowance in bytes, so that small schemas get every optimization.
-const minAllowance = 1 << 20
 
 // useBytes is the memory for one use of a shape or a hop, in the dependents, outlines and reverse indexes.
 const useBytes = 32
@@ -24,7 +22,7 @@ const ownTermBytes = 300
 // not be valid. Estimate itself needs little memory.
 func Estimate(s *schema.Schema) int64 {
 	parts := s.Parts()
-	return neededBytes(parts) + parts.CaveatBytes + 2*allowanceOf(parts)
+	return neededBytes(parts) + parts.CaveatBytes + 2*allowanceOf(parts, threshold.Default().MinAllowance)
 }
 
 // neededBytes estimates the memory for a schema without its caveats and without optimizations.
@@ -34,13 +32,14 @@ func neededBytes(p schema.Parts) int64 {
 		p.Terms*ownTermBytes + p.Hops*hopBytes + p.Uses*useBytes
 }
 
-func allowanceOf(p schema.Parts) int64 { return max(minAllowance, neededBytes(p)/2) }
+func allowanceOf(p schema.Parts, minimum int) int64 { return max(int64(minimum), neededBytes(p)/2) }
 
 // isAllowanceSpent reports whether the rewrites so far take so much memory that the compiler must stop
 // inlining permissions.
 func (c *compiler) isAllowanceSpent() bool {
 	// A rewrite has a set of kinds, and an entry in compiler.shared.
-	const rewriteBytes, childBytes = maxKinds/8 + 64, 8
+	const childBytes = 8
+	rewriteBytes := 1<<c.g.thresholds.KindBits/8 + 64
 	size := len(c.g.rewrites)*rewriteBytes + len(c.g.children)*childBytes + (c.visits+c.hopUses)*useBytes
 	return int64(size) > c.g.allowance+c.ownBytes
 }

@@ -11,19 +11,6 @@ import (
 // could allow them. Once that search is complete, the walk visits only those objects. The tuples that the walk
 // follows pay for the reads of the search, so a check costs a small multiple of the cheaper of its two ends.
 
-const (
-	// idleTuples is the number of tuples that a decision follows before it turns to any search.
-	idleTuples = 32
-	// idleCredit is the credit that a goal must earn, and loses, before its search begins.
-	idleCredit = 16
-	// creditPerTuple is the number of reads that a search earns for each tuple that the walk follows to its goal.
-	creditPerTuple = 2
-	// maxGoals limits the searches that one walk begins, because each may have to build an index.
-	maxGoals = 64
-	// firstChoice is the number of reads after which a search first looks for narrower operands of intersections.
-	firstChoice = 64
-)
-
 // A goal is what a search looks for: a program, or the complement (^) of an index into Graph.searches.
 type goal int32
 
@@ -77,17 +64,18 @@ type searchAccount struct {
 }
 
 // begin forgets all searches, because the question is a new one.
-func (e *narrowing) begin(mode SearchMode) {
+func (e *narrowing) begin(mode SearchMode, idle int) {
 	e.end()
 	e.isEager = mode == SearchRandomly || mode == SearchForced
 	e.hasCompleted, e.isOff, e.dropped = false, mode == SearchNever, nil
 	e.root.isActive, e.root.path = false, nil
-	e.nextDecision()
+	e.nextDecision(idle)
 }
 
-// nextDecision prepares for another decision about the same subjects, for which the searches stay valid.
-func (e *narrowing) nextDecision() {
-	e.idle = idleTuples
+// nextDecision prepares for another decision about the same subjects, for which the searches stay valid. The
+// decision follows idle tuples before it turns to them.
+func (e *narrowing) nextDecision(idle int) {
+	e.idle = idle
 	if e.isEager {
 		e.idle = 0
 	}
@@ -158,7 +146,7 @@ func (w *walk) narrow(to goal) *subjectSearch {
 	if w.narrowing.isOff || w.solver != nil || w.hasEnded() {
 		return nil
 	}
-	credit := creditPerTuple
+	credit := w.g.thresholds.CreditPerTuple
 	if w.narrowing.root.isDue(w) {
 		// The two searches share the credit, so that together they make at most twice the reads of the walk.
 		credit /= 2
@@ -205,7 +193,7 @@ func (w *walk) searchFor(to goal) *pacedSearch {
 		e.searches[at] = new(pacedSearch)
 	}
 	s := e.searches[at]
-	s.searchAccount = searchAccount{goal: to, credit: -idleCredit, nextChoice: firstChoice}
+	s.searchAccount = searchAccount{goal: to, credit: -w.g.thresholds.IdleCredit, nextChoice: w.g.thresholds.FirstChoice}
 	switch {
 	case w.shortcut.mode == SearchForced:
 		s.credit, s.nextChoice = math.MaxInt/2, 0
@@ -245,7 +233,7 @@ func (w *walk) canSearchOn() bool { return !w.hasEnded() && w.narrowing.memory.r
 // beginSearch begins s with the first operand of each intersection.
 func (w *walk) beginSearch(s *pacedSearch) {
 	w.narrowing.begun++
-	if w.narrowing.begun > maxGoals {
+	if w.narrowing.begun > w.g.thresholds.MaxGoals {
 		s.isOff = true
 		return
 	}
@@ -263,8 +251,8 @@ func (w *walk) beginWith(s *pacedSearch, index *reverseIndex) {
 // chooseAgain estimates the operands of intersections, and begins s again if others are narrower than those that
 // it follows. Each time it may read more, so a long search gets better estimates.
 func (w *walk) chooseAgain(s *pacedSearch) {
-	s.nextChoice = 4 * max(s.spent, firstChoice)
-	c := newOperandChooser(w, max(s.spent, firstChoice)/2, "")
+	s.nextChoice = 4 * max(s.spent, w.g.thresholds.FirstChoice)
+	c := newOperandChooser(w, max(s.spent, w.g.thresholds.FirstChoice)/2, "")
 	index := w.g.buildReverseIndex(s.goal, c.fromSubjects)
 	if choices := c.choices(); c.hasNarrowed && choices != s.choices {
 		s.choices = choices

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -100,7 +101,7 @@ func TestNarrowing_WideGroups(t *testing.T) {
 			"doc:shift#viewer@user:mal\nshift:b0#member@user:mal\n"+
 			repeated(n, "group:all#member@group:t%#member\nshift:all#member@shift:t%#member\nteam:all#direct@team:t%#member")+
 			repeated(n, "shift:out#member@shift:b%#member\ndoc:old#viewer@shift:t%#member[expiration:2020-01-01T00:00:00Z]")+
-			repeated(maxGroups+1, "group:g%#member@user:many\ngroup:g%#member@user:ann"))
+			repeated(threshold.Default().MaxGroups+1, "group:g%#member@user:many\ngroup:g%#member@user:ann"))
 	for question, want := range map[string]Decision{
 		"doc:group#view@user:many": Denied, "doc:group#view@user:ann": Allowed,
 		"doc:shift#view@user:ann": Denied, "doc:shift#view@user:bob": Allowed,
@@ -166,7 +167,7 @@ func TestNarrowing_ShortPathBetweenWideEnds(t *testing.T) {
 	}
 	w := newWorld(t, catalogueSchema, tuples)
 	for question, want := range map[string]Decision{"use@user:ann": Allowed, "safe@user:ann": Allowed, "safe@user:eve": Denied} {
-		w.expectWithin(w.question("folder:root#"+question), want, 5*expensiveWalk)
+		w.expectWithin(w.question("folder:root#"+question), want, 5*threshold.Default().ExpensiveWalk)
 	}
 	expiry := parseTuples(t, "a:a#a@a:a[expiration:2030-01-02T00:00:00Z]")[0].Expires
 	if a, err := w.ask(w.question("folder:root#use@user:tim")); err != nil || a.Decision != Allowed || a.Until != expiry {

@@ -9,15 +9,6 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-const (
-	// maxEstimateReads limits the reads for all estimates of one list.
-	maxEstimateReads = 32_768
-	// maxEstimates limits the operands that one chooser estimates, and so the size of its Choices.
-	maxEstimates = 128
-	// freeEstimates is the number of operands whose indexes cost a chooser no reads. Each further edge costs one.
-	freeEstimates = 16
-)
-
 // Choices says which operand of each intersection a list follows. That determines the order of the results, and
 // it rests on estimates that differ between nodes. So a list that continues another needs the other's Choices. The
 // value is opaque, has at most 320 bytes, and is valid for all graphs of the same schema.
@@ -89,7 +80,7 @@ func (c *operandChooser) fromSubjects(i int32) int32 {
 		b.addRewrite(operand, 0, false)
 		b.complete(1)
 		c.w.chargeIndex(b.index)
-		if c.estimates > freeEstimates {
+		if c.estimates > c.w.g.thresholds.FreeEstimates {
 			c.reads -= b.index.size
 		}
 		s := new(subjectSearch)
@@ -121,7 +112,7 @@ func (c *operandChooser) choose(i int32, start func(operand int32) estimator) in
 	if c.prefer != nil {
 		preferred = c.prefer(operands)
 	}
-	if c.estimates+len(operands) > maxEstimates {
+	if c.estimates+len(operands) > c.w.g.thresholds.MaxEstimates {
 		return operands[preferred]
 	}
 	c.estimates += len(operands)

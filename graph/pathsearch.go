@@ -59,11 +59,6 @@ type news struct {
 }
 
 const (
-	// maxPathWork limits the work of all searches for single derivations in one explanation. It is enough for a
-	// search through the maxExplained tuples that an explanation may read.
-	maxPathWork = 4_000_000
-	// maxGrantWork limits the work of the search for further grants.
-	maxGrantWork = 1_000_000
 	// grantWork is the cost of comparing a path with those of a vertex. A vertex, a use and an offer cost 1.
 	grantWork = 20
 	// searchBytes estimates the memory of a vertex, a use, a link or a derivation.
@@ -76,7 +71,7 @@ func (x *explainer) derive(p part, depth int, outcome Outcome) *derivation {
 	if d, known := x.derived[p]; known {
 		return d
 	}
-	s := &pathSearch{explainer: x, limit: 1, maxWork: maxPathWork, vertices: map[part]*vertex{}}
+	s := &pathSearch{explainer: x, limit: 1, maxWork: x.w.g.thresholds.MaxPathWork, vertices: map[part]*vertex{}}
 	root := s.vertexOf(p, depth)
 	enough := [...]doubt{OutcomeAllowed: noDoubt, OutcomeFailed: byFailure, OutcomeConditional: byContext}[outcome]
 	s.run(root, func() bool { return len(root.best) > 0 && root.best[0].doubt <= enough })
@@ -91,7 +86,7 @@ func (x *explainer) derive(p part, depth int, outcome Outcome) *derivation {
 // the result of derive, which remains if the search ends early.
 func (x *explainer) deriveAll(p part, first *derivation, limit int) (list []*derivation, hasMore bool) {
 	// A search that keeps one derivation does not notice others.
-	s := &pathSearch{explainer: x, limit: max(limit, 2), maxWork: x.work + maxGrantWork, vertices: map[part]*vertex{}}
+	s := &pathSearch{explainer: x, limit: max(limit, 2), maxWork: x.work + x.w.g.thresholds.MaxGrantWork, vertices: map[part]*vertex{}}
 	root := s.vertexOf(p, 0)
 	root.best = []*derivation{first}
 	s.run(root, func() bool { return false })
@@ -352,9 +347,9 @@ func (s *pathSearch) apply(u use, d *derivation) {
 		for _, other := range u.other.best {
 			// The paths are kept in the order of the operands.
 			if u.branch.child == 0 {
-				s.offer(u.by, join(d, other))
+				s.offer(u.by, s.join(d, other))
 			} else {
-				s.offer(u.by, join(other, d))
+				s.offer(u.by, s.join(other, d))
 			}
 		}
 	}

@@ -26,6 +26,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -46,6 +47,7 @@ type Graph struct {
 	polarities     atomic.Pointer[schema.Dependencies]
 
 	searchMode atomic.Int32
+	thresholds threshold.Set
 
 	// allowance limits, in bytes, each of the optimizations and caches. See memory.go.
 	allowance int64
@@ -235,6 +237,9 @@ type hop struct {
 // Schema returns the schema that g was compiled from. Do not modify it.
 func (g *Graph) Schema() *schema.Schema { return g.schema }
 
+// Thresholds returns the thresholds that g was compiled with. Do not modify them.
+func (g *Graph) Thresholds() *threshold.Set { return &g.thresholds }
+
 // Lowered returns a graph that shares the programs of g, but whose schema has the helpers of its chains, and
 // whose questions may name them. It is for analyses that follow one arrow at a time, and must not answer a user's
 // question. If the schema has no helpers, Lowered returns g.
@@ -243,6 +248,7 @@ func (g *Graph) Lowered() *Graph {
 		return g
 	}
 	l := &Graph{id: graphCount.Add(1), schema: g.lowered, lowered: g.lowered, syms: g.syms, tables: g.tables, allowance: g.allowance}
+	l.thresholds = g.thresholds
 	l.depends.Store(&map[dependsKey]dependsOn{})
 	l.reverseIndexes.Store(&map[goal]*reverseIndex{})
 	l.searchMode.Store(g.searchMode.Load())

@@ -8,16 +8,15 @@ import (
 // schema. The kind of a subject is its type, together with its relation if it is a userset. Questions
 // use these bit sets to skip branches without reading tuples.
 
-// maxKinds limits the size of a set of kinds, in bits. In a larger schema several kinds share a bit.
-// Fewer branches are then skipped, but no answer changes.
-const maxKinds = 1024
+// kindMask returns the number of the last bit in a set of kinds. In a large schema, several kinds share a bit.
+func (g *Graph) kindMask() int32 { return 1<<uint(g.thresholds.KindBits) - 1 }
 
 // plainKind returns the number of the bit that stands for the plain subjects of a type.
-func (g *Graph) plainKind(typ int32) int32 { return typ % maxKinds }
+func (g *Graph) plainKind(typ int32) int32 { return typ & g.kindMask() }
 
 // usersetKind returns the number of the bit that stands for the usersets of a program.
 func (g *Graph) usersetKind(program int32) int32 {
-	return (int32(len(g.types)) + program) % maxKinds
+	return (int32(len(g.types)) + program) & g.kindMask()
 }
 
 // SubjectTypes returns the types whose subjects may have a permission, and perhaps some others. It
@@ -113,7 +112,7 @@ func (g *Graph) eachTarget(r rewrite, yield func(q int32)) {
 // set to the programs that use it, until nothing changes. An intersection is treated like a union,
 // because different subjects of one question may satisfy its operands.
 func (g *Graph) computeReach(pacer *pace.Pacer, users [][]int32) {
-	g.words = (min(len(g.types)+len(g.programs), maxKinds) + 63) / 64
+	g.words = (min(len(g.types)+len(g.programs), 1<<g.thresholds.KindBits) + 63) / 64
 	g.reach = make([]uint64, len(g.rewrites)*g.words)
 	g.programReach = make([]uint64, len(g.programs)*g.words)
 

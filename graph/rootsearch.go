@@ -6,13 +6,6 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-const (
-	// expensiveWalk is the number of reads after which a check also searches for its own object.
-	expensiveWalk = 1024
-	// maxStrayTuples is the number of tuples that a trial follows between two tuples of its path.
-	maxStrayTuples = 48
-)
-
 var (
 	// errDecided ends a walk whose answer is in rootSearch.answer. It never reaches the caller.
 	errDecided = errors.New("the question has been decided")
@@ -46,7 +39,7 @@ func (w *walk) beginRootSearch(program int32, object store.ObjectID) {
 	r := &w.narrowing.root
 	// The search ends the walk midway, which would leave a memo unfit for reuse.
 	r.isActive = !w.reusesMemo
-	r.program, r.object, r.paid = program, object, expensiveWalk
+	r.program, r.object, r.paid = program, object, w.g.thresholds.ExpensiveWalk
 	if w.shortcut.mode == SearchRandomly {
 		r.paid = 0
 	}
@@ -78,7 +71,7 @@ func (w *walk) tryPath(path map[contextualRow]store.ObjectID) {
 		Context: w.caveats.context, Now: w.now, Scheduler: w.scheduler, limits: w.limits,
 		isSpilled: true, overflow: w.subjects, contextual: w.contextual, locals: w.locals,
 	}
-	question.limits.Reads = max(w.reads/4, expensiveWalk)
+	question.limits.Reads = max(w.reads/4, w.g.thresholds.MinTrialReads)
 	trial := walks.Get().(*walk)
 	trial.begin(w.ctx, w.g, &w.view, &question)
 	trial.shortcut.isOff = true
@@ -116,5 +109,5 @@ func (w *walk) followPath(n store.ObjectID, sh *shape, program int32) value {
 // hasStrayed counts a tuple beside the path of a trial, and reports whether there have been too many.
 func (w *walk) hasStrayed() bool {
 	w.narrowing.root.strayed++
-	return w.narrowing.root.strayed > maxStrayTuples
+	return w.narrowing.root.strayed > w.g.thresholds.MaxStrayTuples
 }

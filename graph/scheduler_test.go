@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -101,7 +102,7 @@ definition doc {
 	} {
 		var scheduler pauses
 		reads, err := ask(&scheduler)
-		if err != nil || reads < expensiveWalk || scheduler.n < reads/(2*pauseEvery) {
+		if err != nil || reads < threshold.Default().ExpensiveWalk || scheduler.n < reads/(2*pauseEvery) {
 			t.Errorf("%s: got %d pauses in %d reads, %v, want an expensive question that pauses every few hundred reads", name, scheduler.n, reads, err)
 		}
 		for _, last := range []int{1, scheduler.n / 2, scheduler.n} {

@@ -43,12 +43,9 @@ type visit struct {
 // visits is the breadth-first queue of a search. It holds each visit only once.
 type visits struct {
 	list []visit
-	// table finds duplicates. add fills it only when list has grown to maxSmallVisits.
+	// table finds duplicates. add fills it only when list has grown to MaxSmallVisits.
 	table table
 }
-
-// maxSmallVisits is the number of visits up to which a scan finds duplicates faster than the table.
-const maxSmallVisits = 16
 
 func (q *visits) reset() {
 	const limit = 1 << 16
@@ -59,9 +56,10 @@ func (q *visits) reset() {
 	q.table.reset()
 }
 
-// add appends v to the queue, unless the same search of the same object is already in it.
-func (q *visits) add(v visit) {
-	if len(q.list) < maxSmallVisits {
+// add appends v to the queue, unless the same search of the same object is already in it. It scans
+// a queue that is shorter than maxScanned.
+func (q *visits) add(v visit, maxScanned int) {
+	if len(q.list) < maxScanned {
 		for i := range q.list {
 			if o := &q.list[i]; o.object == v.object && o.search == v.search {
 				return
@@ -127,7 +125,7 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 	depth, q := w.depth, &w.shortcut.visits
 	out = value{truth: denied}
 	q.reset()
-	q.add(visit{search: s, object: n, depth: int32(depth)})
+	q.add(visit{search: s, object: n, depth: int32(depth)}, w.g.thresholds.MaxSmallVisits)
 	for i := 0; i < len(q.list) && !out.isSettled(); i++ {
 		if i == 1 {
 			w.view.PrefetchRows(q.list[1].object)
@@ -268,7 +266,7 @@ func (w *walk) enqueueRow(rows *store.Rows, n store.ObjectID, sh *shape, next vi
 		w.view.Prefetch(next.object)
 		w.reads++
 		if sh.bare {
-			w.shortcut.visits.add(next)
+			w.shortcut.visits.add(next, w.g.thresholds.MaxSmallVisits)
 		}
 		return true
 	}
@@ -284,7 +282,7 @@ func (w *walk) enqueueRow(rows *store.Rows, n store.ObjectID, sh *shape, next vi
 		}
 		if v, visible := w.evalTuple(sh, &f); visible && v.truth == allowed {
 			next.object = f.Subject
-			w.shortcut.visits.add(next)
+			w.shortcut.visits.add(next, w.g.thresholds.MaxSmallVisits)
 		}
 	}
 	return !w.hasEnded()
@@ -295,7 +293,7 @@ func (w *walk) enqueueAmong(n store.ObjectID, sh *shape, next visit, subjects []
 	for i := 0; i < len(subjects) && !w.hasEnded(); i++ {
 		if w.find(n, sh, subjects[i]).truth == allowed {
 			next.object = subjects[i]
-			w.shortcut.visits.add(next)
+			w.shortcut.visits.add(next, w.g.thresholds.MaxSmallVisits)
 		}
 	}
 	return !w.hasEnded()

@@ -9,17 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A graph whose searches would exceed its allowance or one of these limits has no searches, and always uses the walk.
-const (
-	// maxSearches limits the average number of searches per program.
-	maxSearches = 4
-	// spareSearches is the number of searches that are allowed in addition, for the sake of small schemas.
-	spareSearches = 64
-	// maxSearchSteps limits the work of compiling the searches.
-	maxSearchSteps = 1 << 25
-)
-
-// findSearches compiles a search for each program that depends on nothing but unions.
+// findSearches compiles a search for each program that depends on nothing but unions. A graph whose searches would
+// exceed its allowance or a threshold has none, and always uses the walk.
 func (g *Graph) findSearches(pacer *pace.Pacer, users [][]int32) {
 	isUnion := g.unions(pacer, users)
 	outlines, ok := g.outlines(pacer, isUnion)
@@ -31,7 +22,7 @@ func (g *Graph) findSearches(pacer *pace.Pacer, users [][]int32) {
 		visited: make([]int32, len(g.rewrites)), named: make([]int32, len(g.shapes)),
 	}
 	for p := range g.programs {
-		if isUnion[p] && f.steps <= maxSearchSteps {
+		if isUnion[p] && f.steps <= g.thresholds.MaxSearchSteps {
 			g.programs[p].search = f.search([]int32{int32(p)})
 		}
 	}
@@ -41,7 +32,7 @@ func (g *Graph) findSearches(pacer *pace.Pacer, users [][]int32) {
 		f.computeRoles(&s)
 		pacer.Step(1 + int(s.bytes())/16)
 		f.size += s.bytes()
-		if f.size > g.allowance || f.steps > maxSearchSteps || len(g.searches) > maxSearches*len(g.programs)+spareSearches {
+		if f.size > g.allowance || f.steps > g.thresholds.MaxSearchSteps || len(g.searches) > g.thresholds.MaxSearches*len(g.programs)+g.thresholds.SpareSearches {
 			f.removeAll()
 			return
 		}
@@ -105,7 +96,7 @@ type searchFinder struct {
 	visited, named []int32
 	round          int32
 
-	// size and steps count towards Graph.allowance and maxSearchSteps.
+	// size and steps count towards Graph.allowance and MaxSearchSteps.
 	size  int64
 	steps int
 }
@@ -116,7 +107,7 @@ func (f *searchFinder) search(programs []int32) int32 {
 	for i, p := range programs {
 		programs[i] = f.equivalent[p]
 	}
-	for i := 0; i < len(programs) && f.steps <= maxSearchSteps; i++ {
+	for i := 0; i < len(programs) && f.steps <= f.g.thresholds.MaxSearchSteps; i++ {
 		for _, l := range f.outlines[programs[i]].edges {
 			f.steps++
 			f.pacer.Step(1)
@@ -147,11 +138,11 @@ func (f *searchFinder) search(programs []int32) int32 {
 	return i
 }
 
-// appendNew appends p to programs, unless it is already there or maxSearchSteps has been exceeded.
+// appendNew appends p to programs, unless it is already there or MaxSearchSteps has been exceeded.
 func (f *searchFinder) appendNew(programs []int32, p int32) []int32 {
 	f.steps += 1 + len(programs)/8
 	f.pacer.Step(1 + len(programs)/8)
-	if f.steps > maxSearchSteps || slices.Contains(programs, p) {
+	if f.steps > f.g.thresholds.MaxSearchSteps || slices.Contains(programs, p) {
 		return programs
 	}
 	return append(programs, p)

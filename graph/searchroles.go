@@ -85,13 +85,6 @@ func (t *roles) size() int {
 	return roleSize*(len(t.small)+len(t.arrows)) + wordSize*len(t.names)
 }
 
-// A search uses the bit set only if it has more than maxSmallRoles roles, and at most maxArrows of them
-// lead to other objects.
-const (
-	maxSmallRoles = 32
-	maxArrows     = 8
-)
-
 // newRoles sorts list by shape and builds the lookup table for it.
 func (g *Graph) newRoles(list []role) roles {
 	slices.SortFunc(list, func(a, b role) int { return cmp.Compare(a.shape, b.shape) })
@@ -104,7 +97,7 @@ func (g *Graph) newRoles(list []role) roles {
 	// The hash table would be less than half full. The bit set is used only if it needs no more words
 	// than the table needs slots.
 	size := 1 << bits.Len(uint(2*len(list)))
-	if n := len(list); n > maxSmallRoles && len(arrows) <= maxArrows && int(list[n-1].shape-list[0].shape)/64 < size {
+	if n := len(list); n > g.thresholds.MaxSmallRoles && len(arrows) <= g.thresholds.MaxArrows && int(list[n-1].shape-list[0].shape)/64 < size {
 		return g.largeRoles(list, arrows)
 	}
 	t := roles{small: make([]role, size)}

@@ -23,11 +23,8 @@ type outlineEdge struct {
 	target int32
 }
 
-// maxOutlineEdges limits the total number of edges in all outlines.
-const maxOutlineEdges = 1 << 21
-
 // outlines returns the outline of each program for which isUnion is true. It reports false if the
-// outlines exceed maxOutlineEdges.
+// outlines exceed MaxOutlineEdges.
 func (g *Graph) outlines(pacer *pace.Pacer, isUnion []bool) ([]outline, bool) {
 	all, edgeCount := make([]outline, len(g.programs)), 0
 	for p := range all {
@@ -53,22 +50,19 @@ func (g *Graph) outlines(pacer *pace.Pacer, isUnion []bool) ([]outline, bool) {
 		slices.Sort(o.named)
 		o.named = slices.Compact(o.named)
 		edgeCount += len(o.edges)
-		if edgeCount > maxOutlineEdges {
+		if edgeCount > g.thresholds.MaxOutlineEdges {
 			return nil, false
 		}
 	}
 	return all, true
 }
 
-// maxRefinements limits the rounds in which Graph.equivalent splits its classes.
-const maxRefinements = 16
-
 // equivalent maps each union to the first program that reads the same tuples in the same way, so that
 // these programs can share one search.
 //
 // It computes the coarsest bisimulation by partition refinement. Programs start in one class if the same
 // tuples name their subjects. Each round then splits the classes whose members lead to different
-// classes. If the classes still change after maxRefinements rounds, no programs share a search.
+// classes. If the classes still change after MaxRefinements rounds, no programs share a search.
 func (g *Graph) equivalent(pacer *pace.Pacer, outlines []outline, isUnion []bool) []int32 {
 	class, next := make([]int32, len(g.programs)), make([]int32, len(g.programs))
 	count := classify(class, isUnion, func(key []byte, p int32) []byte {
@@ -80,7 +74,7 @@ func (g *Graph) equivalent(pacer *pace.Pacer, outlines []outline, isUnion []bool
 		return key
 	})
 	var edges []outlineEdge
-	for range maxRefinements {
+	for range g.thresholds.MaxRefinements {
 		n := classify(next, isUnion, func(key []byte, p int32) []byte {
 			pacer.Step(1 + len(outlines[p].edges))
 			edges = edges[:0]

@@ -62,7 +62,7 @@ func (w *walk) begin(ctx context.Context, g *Graph, v *store.View, r *Resolved) 
 	w.shortcut.targets.Reset(g.subjectKinds)
 	w.shortcut.hasTargets = false
 	w.shortcut.visits.list = w.shortcut.visits.list[:0]
-	w.narrowing.begin(w.shortcut.mode)
+	w.narrowing.begin(w.shortcut.mode, w.g.thresholds.IdleTuples)
 	w.schedulePause()
 	w.setSubjects(r.Subjects())
 }

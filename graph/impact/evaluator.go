@@ -30,14 +30,10 @@ type evaluator struct {
 }
 
 const (
-	// maxSize limits the memory of a comparison. It is in units of about 50 bytes, as are the sizes of
-	// an atom and a subject.
-	maxSize     = 2 << 20
+	// These are the sizes of an atom and a subject, in the units of MaxImpactSize.
 	atomSize    = 4
 	subjectSize = 2
 
-	// readsPerTurn is the number of reads after which a search lets the others run.
-	readsPerTurn = 4096
 	// perPause is the number of reads between two pauses of a question.
 	perPause = 256
 	// perDecision is the fixed cost of a check, counted in reads.
@@ -58,7 +54,7 @@ func (e *evaluator) spend(reads int) bool {
 	if e.err == nil && e.spent/perPause > before/perPause {
 		e.err = pause(e.ctx, e.Scheduler)
 	}
-	if e.err == nil && e.spent/readsPerTurn > before/readsPerTurn {
+	if e.err == nil && e.spent/e.Old.Thresholds().ReadsPerTurn > before/e.Old.Thresholds().ReadsPerTurn {
 		// yield returns false only after e.err has been set.
 		e.yield(struct{}{})
 	}
@@ -67,7 +63,7 @@ func (e *evaluator) spend(reads int) bool {
 
 // grow accounts for memory, and reports whether it is available.
 func (e *evaluator) grow(size int) bool {
-	if e.size+size > maxSize {
+	if e.size+size > e.Old.Thresholds().MaxImpactSize {
 		e.isCut = true
 		return false
 	}

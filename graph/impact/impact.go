@@ -214,7 +214,7 @@ type comparison struct {
 	model *model
 	start time.Time
 	reads int
-	// size is the memory that all searches hold, in the units of maxSize.
+	// size is the memory that all searches hold, in the units of MaxImpactSize.
 	size int
 	// err is set when all searches must end.
 	err error

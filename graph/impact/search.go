@@ -237,10 +237,6 @@ func (s *search) compareEverybody() {
 	})
 }
 
-// probeAbove is the number of atoms above which a group counts as large. compareGroups probes each
-// subject of a large group, which means that it first checks the subject at one atom only.
-const probeAbove = 64
-
 // compareGroups compares the subjects of all groups, one after the other. The search may be cut short, so it
 // does the promising work first: small groups, and those subjects of large groups that differ at the first atom.
 func (s *search) compareGroups() {
@@ -266,7 +262,7 @@ func (s *search) compareGroups() {
 				if pending[subject] == nil {
 					continue
 				}
-				if isProbing && len(g.atoms) > probeAbove {
+				if isProbing && len(g.atoms) > s.Old.Thresholds().ProbeAbove {
 					if a := s.check(g.atoms[0].atomKey, subject); !a.mayDiffer() {
 						continue
 					}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/test/oracletest"
 	"github.com/pemba-authz/pemba/test/random"
@@ -78,6 +79,7 @@ func checkBothWays(t *testing.T, w *world, q *graph.Question) graph.Answer {
 // grownWorld returns a random world with about n further tuples, and questions that depend only on the seed.
 func grownWorld(t *testing.T, seed uint64, grow growth, n int) (*world, []graph.Question) {
 	w := newWorld(t, seed, random.Kinds{Negation: true, Traits: true, Dense: seed%2 == 0})
+	w.SetThresholds(threshold.Default())
 	w.Graph.SetSearchMode(graph.SearchAlways)
 	rev := w.Write(60)
 	var questions []graph.Question

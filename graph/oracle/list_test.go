@@ -399,8 +399,9 @@ func (w *world) writeWildcards() {
 
 // newWorldOf is like newWorld, with a given schema.
 func newWorldOf(t testing.TB, seed uint64, s *schema.Schema) *world {
-	w := newWorld(t, seed, random.Kinds{})
-	w.Schema, w.Graph = s, compile(t, s, w.Store)
+	w := newWorld(t, seed, random.Kinds{NegativeCycles: true})
+	w.Schema = s
+	w.SetThresholds(*w.Graph.Thresholds())
 	var err error
 	if w.Caveats, err = oracle.NewWorld(s, nil); err != nil {
 		t.Fatal(err)

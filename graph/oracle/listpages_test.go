@@ -57,7 +57,11 @@ func (w *world) equivalentViews(rev uint64) []func() (*graph.Graph, store.View) 
 	if err := other.Restore(&file); err != nil {
 		w.T.Fatal(err)
 	}
-	restored, before := compile(w.T, w.Schema, other), oracletest.ViewOf(w.T, w.Store, rev)
+	restored, err := w.Graph.Recompile(other.Symbols())
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	before := oracletest.ViewOf(w.T, w.Store, rev)
 	w.Tuples[uint64(len(w.Entries)+1)] = w.Tuples[uint64(len(w.Entries))]
 	w.Apply(store.Command{Kind: store.KindHorizon, Horizon: rev, Time: random.Begin})
 	return []func() (*graph.Graph, store.View){

@@ -78,7 +78,7 @@ func (w *world) copyOf(types []string) *store.Store {
 // compareCopy asks a question, and for the lists that contain its answer, in the whole store
 // and in the copy.
 func (w *world) compareCopy(s *store.Store, rev uint64, q graph.Question) {
-	g, err := graph.Compile(w.Schema, s.Symbols())
+	g, err := w.Graph.Recompile(s.Symbols())
 	if err != nil {
 		w.T.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 // finder collects near misses from the steps of an explanation. Their paths are the grants of those steps.
 type finder struct {
 	root *graph.Step
-	// graph and subject are those of the question. Only find needs them.
+	// graph and subject are those of the question. Only find needs the subject.
 	graph   *graph.Graph
 	subject tuple.Subject
 	// lacks holds the results of lackOf.
@@ -95,9 +95,9 @@ func (f *finder) index(s *graph.Step) {
 }
 
 // accessOf returns the paths that lead to the outcome of e, which must be allowed, conditional or failed.
-func accessOf(e *graph.Explanation, assumed map[tuple.Key]*graph.Step) Access {
+func accessOf(g *graph.Graph, e *graph.Explanation, assumed map[tuple.Key]*graph.Step) Access {
 	a := Access{IsConditional: e.Decision == graph.Conditional && assumed == nil}
-	f := finder{assumed: assumed}
+	f := finder{graph: g, assumed: assumed}
 	f.add(&a, e.Root.Grant, nil)
 	return a
 }
@@ -112,7 +112,7 @@ func (f *finder) add(a *Access, grant *graph.Grant, above []*graph.Step) {
 		switch {
 		case slices.ContainsFunc(a.Paths, func(p Path) bool { return slices.EqualFunc(p, path, same) }):
 			// Another operand needs the same path.
-		case len(a.Paths) == graph.MaxGrantPaths:
+		case len(a.Paths) == f.graph.Thresholds().MaxGrantPaths:
 			a.Truncated = true
 		default:
 			a.Paths = append(a.Paths, path)
@@ -264,21 +264,10 @@ func isNear(a Access, lacks []lack, distance int) bool {
 	return !slices.ContainsFunc(lacks, func(l lack) bool { return len(l.tuples) > 0 && l.distance < wildcardDistance })
 }
 
-const (
-	// maxRounds limits the explanations that assume asks for.
-	maxRounds = 3
-	// maxAssumed limits the tuples that are assumed to grant access.
-	maxAssumed = 100
-	// maxSubjectTuples limits the tuples of the subject that findExpired reads.
-	maxSubjectTuples = 1000
-	// maxExpiredReads is the number of reads after which findExpired makes no more checks.
-	maxExpiredReads = 100_000
-)
-
 // findExpired adds to f.ignored each expired tuple of the subject that would give access if it were valid.
 // It finds tuples that a shortened explanation does not show.
 func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) error {
-	tuplesLeft, reads := maxSubjectTuples, maxExpiredReads
+	tuplesLeft, reads := g.Thresholds().MaxSubjectTuples, g.Thresholds().MaxExpiredReads
 	for t := range v.Tuples(tuple.Filter{SubjectType: q.Subjects[0].Type, SubjectID: q.Subjects[0].ID}) {
 		tuplesLeft--
 		if tuplesLeft < 0 || reads < 0 {
@@ -311,10 +300,10 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 	var tuples []graph.Override
 	assumed := map[tuple.Key]*graph.Step{}
 	last := f
-	for range maxRounds {
+	for range g.Thresholds().MaxRounds {
 		before := len(tuples)
 		for _, s := range last.ignored {
-			if key := s.Tuple.Key(); assumed[key] == nil && !s.Contextual && len(tuples) < maxAssumed {
+			if key := s.Tuple.Key(); assumed[key] == nil && !s.Contextual && len(tuples) < g.Thresholds().MaxAssumed {
 				assumed[key] = s
 				tuples = append(tuples, graph.Assume(key))
 			}
@@ -329,7 +318,7 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 		case err != nil:
 			return err
 		case e.Decision != graph.Denied:
-			f.excluded = append(f.excluded, accessOf(e, assumed))
+			f.excluded = append(f.excluded, accessOf(g, e, assumed))
 			return nil
 		}
 		last = findMisses(g, e, assumed)

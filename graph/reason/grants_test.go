@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/oracle"
 	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/oracletest"
@@ -315,12 +316,13 @@ func TestReason_FindsItsPathInDenseCycles(t *testing.T) {
 
 func TestGrants_SayThatTheyAreTruncated(t *testing.T) {
 	var tuples []string
-	for i := range graph.MaxGrantPaths + 1 {
+	maxPaths := threshold.Default().MaxGrantPaths
+	for i := range maxPaths + 1 {
 		tuples = append(tuples, fmt.Sprintf("document:d#folder@folder:f%d", i), fmt.Sprintf("folder:f%d#viewer@user:mia", i))
 	}
 	r := explainMia(t, "everywhere", tuples...)
-	if len(r.Access) != 1 || len(r.Access[0].Paths) != graph.MaxGrantPaths || !r.Access[0].Truncated || !r.HasMore {
-		t.Errorf("got\n%s\nwant one truncated way with %d paths, and a note that there may be more", r, graph.MaxGrantPaths)
+	if len(r.Access) != 1 || len(r.Access[0].Paths) != maxPaths || !r.Access[0].Truncated || !r.HasMore {
+		t.Errorf("got\n%s\nwant one truncated way with %d paths, and a note that there may be more", r, maxPaths)
 	}
 }
 

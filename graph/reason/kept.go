@@ -26,10 +26,6 @@ type Kept struct {
 const (
 	// maxKept limits the result of FindKept.
 	maxKept = 10
-	// maxKeptObjects limits the objects that FindKept examines for one deleted tuple.
-	maxKeptObjects = 20
-	// maxKeptCandidates limits the accesses that FindKept examines for all tuples together.
-	maxKeptCandidates = 300
 )
 
 // FindKept looks at each tuple that q.Overrides delete, and returns permissions that it gives its subject and that
@@ -40,14 +36,14 @@ const (
 func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Question) (kept []Kept, err error) {
 	changes := q.Overrides
 	q.Overrides = nil
-	s := &search{ctx: ctx, graph: g, view: v, question: &q, budget: maxFindReads}
+	s := &search{ctx: ctx, graph: g, view: v, question: &q, budget: g.Thresholds().MaxFindReads}
 	examined := 0
 	for _, deleted := range changes {
 		if deleted.Effect != graph.EffectHide || deleted.Subject.IsWildcard() {
 			continue
 		}
 		for _, k := range s.keptCandidates(deleted.Key()) {
-			if s.budget <= 0 || len(kept) == maxKept || examined == maxKeptCandidates {
+			if s.budget <= 0 || len(kept) == maxKept || examined == g.Thresholds().MaxKeptCandidates {
 				return kept, s.err
 			}
 			if slices.ContainsFunc(kept, k.isSameAccess) {
@@ -94,10 +90,10 @@ func (s *search) keptCandidates(key tuple.Key) (candidates []Kept) {
 var errBudgetSpent = errors.New("the search has used its budget")
 
 // referringObjects returns start and the objects to which a chain of tuples leads from it, the nearest first.
-// It returns at most maxKeptObjects.
+// It returns at most MaxKeptObjects.
 func (s *search) referringObjects(start tuple.Object) []tuple.Object {
 	objects := []tuple.Object{start}
-	canContinue := func() bool { return len(objects) < maxKeptObjects && s.budget > 0 }
+	canContinue := func() bool { return len(objects) < s.graph.Thresholds().MaxKeptObjects && s.budget > 0 }
 	pause := func() error {
 		s.charge(store.ScanStep, nil)
 		if s.budget <= 0 {

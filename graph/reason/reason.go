@@ -65,7 +65,7 @@ const maxMisses = 3
 
 // Explain explains q and derives the short form of the explanation. If the error is one that cannot be
 // explained, the result has no root. A denial that may be due to expired tuples or false caveats
-// costs up to maxRounds further explanations.
+// costs up to MaxRounds further explanations.
 func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) (*Reason, error) {
 	e, err := g.Explain(ctx, v, q)
 	r := &Reason{Explanation: e}
@@ -75,7 +75,7 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Questio
 	r.Unknown = FindUnknown(ctx, v, q)
 	r.isRelation = !g.Schema().Definition(q.Object.Type).Relation(q.Permission).IsPermission()
 	if err != nil || e.Decision != graph.Denied {
-		r.Access = []Access{accessOf(e, nil)}
+		r.Access = []Access{accessOf(g, e, nil)}
 		return r, err
 	}
 

@@ -26,16 +26,6 @@ const (
 	maxTuples = 3
 	// maxRemedies limits the remedies of a Reason.
 	maxRemedies = 6
-	// maxFound limits the sets of changes whose effects are computed.
-	maxFound = 12
-	// maxCandidates limits the tuples that are tried as the next change of a set.
-	maxCandidates = 40
-	// maxOwnTuples limits the changes in the remedy that deletes the subject's own tuples.
-	maxOwnTuples = 100
-	// maxFindReads is the budget of reads for finding sets of changes.
-	maxFindReads = 600_000
-	// maxEffectReads is the budget of reads for computing the effects of all sets.
-	maxEffectReads = 6_000_000
 	// newTupleTTL is the lifetime that a remedy proposes for a tuple that must expire.
 	newTupleTTL = 24 * time.Hour
 )
@@ -49,7 +39,7 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	if r.Err != "" {
 		return nil
 	}
-	s := &search{ctx: ctx, graph: g, view: v, question: q, budget: maxFindReads, tried: map[string]bool{}}
+	s := &search{ctx: ctx, graph: g, view: v, question: q, budget: g.Thresholds().MaxFindReads, tried: map[string]bool{}}
 	var own []graph.Override
 	if r.Decision == graph.Allowed {
 		s.withShare(2, func() { own = s.findOwn() })
@@ -58,16 +48,16 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	if len(own) > 0 && !containsAny(own, found) {
 		found = slices.Insert(found, 0, own)
 	}
-	r.Truncated = s.budget <= 0 || len(found) > maxRemedies
+	r.Truncated = s.budget <= 0 || len(found) > min(maxRemedies, g.Thresholds().MaxFound)
 	slices.SortStableFunc(found, func(a, b []graph.Override) int { return cmp.Compare(s.breadth(a), s.breadth(b)) })
-	found = found[:min(len(found), maxFound)]
+	found = found[:min(len(found), g.Thresholds().MaxFound)]
 	// Keep a fifth of the remaining time, because remedies with incomplete effects are better than a timeout.
 	if end, ok := ctx.Deadline(); ok {
 		s.end = end.Add(-max(time.Until(end), 0) / 5)
 	}
 	// Each set may use at least a third of the remaining budget. Most need far less, and the sets with the
 	// widest reach come last.
-	s.budget = maxEffectReads
+	s.budget = g.Thresholds().MaxEffectReads
 	for i := 0; i < len(found) && s.err == nil; i++ {
 		s.withShare(min(len(found)-i, 3), func() { r.Remedies = append(r.Remedies, Remedy{found[i], s.effects(found[i])}) })
 	}
@@ -133,7 +123,7 @@ func (s *search) findOwn() (changes []graph.Override) {
 				}
 			}
 		}
-		if len(changes) == before || len(changes) > maxOwnTuples || s.budget <= 0 {
+		if len(changes) == before || len(changes) > s.graph.Thresholds().MaxOwnTuples || s.budget <= 0 {
 			return nil
 		}
 	}
@@ -325,11 +315,11 @@ type candidates struct {
 }
 
 // add adds t, or replaces an earlier candidate with the same key, which is less specific. A tuple that names
-// both the subject and the object may exceed maxCandidates, up to twice that number.
+// both the subject and the object may exceed MaxCandidates, up to twice that number.
 func (c *candidates) add(t graph.Override) {
 	if i := slices.IndexFunc(c.tuples, func(other graph.Override) bool { return other.Key() == t.Key() }); i >= 0 {
 		c.tuples[i] = t
-	} else if len(c.tuples) < maxCandidates || c.breadth([]graph.Override{t}) == 0 && len(c.tuples) < 2*maxCandidates {
+	} else if limit := c.search.graph.Thresholds().MaxCandidates; len(c.tuples) < limit || c.breadth([]graph.Override{t}) == 0 && len(c.tuples) < 2*limit {
 		c.tuples = append(c.tuples, t)
 	}
 }

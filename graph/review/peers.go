@@ -9,9 +9,6 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// peerReadsPerRow limits the reads of findPeers, so that it costs less than the searches for paths that it saves.
-const peerReadsPerRow = 20
-
 // findPeers divides the subjects below an object into classes of peers, which are numbered from 1. Peers
 // are named by the same tuples, apart from their own ID, so they have the same paths. The members of a team usually are
 // peers. A subject without a class has no peer. After maxReads reads, findPeers gives up and returns no classes.

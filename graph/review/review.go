@@ -245,7 +245,7 @@ func compareRows(x, y Row) int {
 func (b *builder) addAllPaths(ctx context.Context, rows []Row) (n int, err error) {
 	var classes map[tuple.Subject]int
 	if len(rows) > 1 && b.Scope != OfSubject && len(b.Overrides) == 0 {
-		classes, err = b.findPeers(ctx, rows[0].Object, peerReadsPerRow*len(rows))
+		classes, err = b.findPeers(ctx, rows[0].Object, b.graph.Thresholds().PeerReadsPerRow*len(rows))
 		if err != nil {
 			return 0, err
 		}

@@ -92,11 +92,11 @@ func goFiles(t *testing.T) []goFile {
 		return parsedFiles
 	}
 	var files []goFile
+	fset := token.NewFileSet()
 	sources(t, func(path string) {
 		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") || within(path, otherModules) {
 			return
 		}
-		fset := token.NewFileSet()
 		parsed, err := parser.ParseFile(fset, filepath.Join(root, path), nil, parser.ParseComments)
 		if err != nil {
 			t.Fatal(err)

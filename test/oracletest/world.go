@@ -16,6 +16,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/oracle"
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
@@ -72,7 +73,8 @@ type World struct {
 	Tuples map[uint64][]tuple.Tuple
 }
 
-// NewWorld returns a World with a random schema and no tuples. The seed determines all its choices.
+// NewWorld returns a World with a random schema and no tuples. The seed determines all its choices. The
+// thresholds for tuning are random, and those that truncate results have their defaults.
 func NewWorld(t testing.TB, seed uint64, kinds random.Kinds) *World {
 	w := &World{T: t, Seed: seed, Rand: rand.New(rand.NewPCG(seed, 0)), Tuples: map[uint64][]tuple.Tuple{}}
 	w.Schema = random.Schema(w.Rand, kinds)
@@ -80,18 +82,46 @@ func NewWorld(t testing.TB, seed uint64, kinds random.Kinds) *World {
 	if seed%2 == 0 {
 		w.shareMaskBits()
 	}
-	var err error
-	w.Graph, err = graph.Compile(w.Schema, w.Store.Symbols())
-	if err != nil {
-		t.Fatalf("seed %d: %v", seed, err)
+	thresholds := threshold.Default()
+	thresholds.Tuning = random.Tuning(rand.New(rand.NewPCG(seed, 2)))
+	if kinds.NegativeCycles {
+		// The oracle knows exactly which negative cycles a check can skip.
+		thresholds.KindBits = threshold.Default().KindBits
 	}
-	w.Graph.SetSearchMode(w.SearchMode())
+	w.SetThresholds(thresholds)
+	var err error
 	w.Caveats, err = oracle.NewWorld(w.Schema, nil)
 	if err != nil {
 		t.Fatalf("seed %d: %v", seed, err)
 	}
 	w.Apply(store.Command{Kind: store.KindInit, ClusterID: "c", Tenant: Tenant})
 	return w
+}
+
+// NewMediumWorld returns a World with the tuples of random.MediumTuples, and their revision. Its graph is configured
+// as in production. Solve takes up to a few seconds on it, so ask many questions about each table.
+func NewMediumWorld(t testing.TB, seed uint64, kinds random.Kinds) (w *World, rev uint64) {
+	w = NewWorld(t, seed, kinds)
+	w.SetThresholds(threshold.Default())
+	w.Graph.SetSearchMode(graph.SearchAlways)
+	tuples := random.MediumTuples(w.Rand, w.Schema)
+	for batch := range slices.Chunk(tuples, 5000) {
+		w.TouchAll(batch)
+	}
+	rev = uint64(len(w.Entries))
+	w.Tuples[rev] = tuples
+	return w, rev
+}
+
+// SetThresholds replaces w.Graph by a graph of w.Schema with the given thresholds.
+func (w *World) SetThresholds(thresholds threshold.Set) {
+	w.T.Helper()
+	var err error
+	w.Graph, err = graph.CompileWithThresholds(w.Schema, w.Store.Symbols(), thresholds)
+	if err != nil {
+		w.T.Fatalf("seed %d: %v", w.Seed, err)
+	}
+	w.Graph.SetSearchMode(w.SearchMode())
 }
 
 // SearchMode makes worlds use the shortcuts in each of the modes.

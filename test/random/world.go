@@ -67,8 +67,12 @@ func oneTuple(r *rand.Rand, s *schema.Schema, someInvalid bool) (tuple.Tuple, bo
 			k.Caveat = pick(r, s.Caveats).Name
 		}
 	}
-	t := tuple.Tuple{Object: pick(r, Objects(d.Name)), Relation: rel.Name}
-	t.Subject = tuple.Subject{Type: k.Type, ID: pick(r, ids), Relation: k.Relation}
+	return tupleOf(r, s, pick(r, Objects(d.Name)), rel.Name, k, pick(r, ids), someInvalid), true
+}
+
+// tupleOf returns a tuple with the subject type k, and with a random context and expiry if k asks for them.
+func tupleOf(r *rand.Rand, s *schema.Schema, object tuple.Object, relation string, k schema.TypeRestriction, subjectID string, someInvalid bool) tuple.Tuple {
+	t := tuple.Tuple{Object: object, Relation: relation, Subject: tuple.Subject{Type: k.Type, ID: subjectID, Relation: k.Relation}}
 	if k.Wildcard {
 		t.Subject.ID = tuple.Wildcard
 	}
@@ -79,7 +83,7 @@ func oneTuple(r *rand.Rand, s *schema.Schema, someInvalid bool) (tuple.Tuple, bo
 	if k.Expiration {
 		t.Expires = Begin + r.Int64N(10)*second
 	}
-	return t, true
+	return t
 }
 
 // storedContext returns a JSON object with values for some of the caveat's parameters. If

@@ -1,0 +1,209 @@
+// Package threshold holds the sizes at which package graph and its subpackages change their algorithm or truncate
+// a result. Servers always use the defaults. Tests lower them, so that small graphs reach the code for large ones.
+// Package graph defines the terms.
+//
+// This package is not part of the supported API and may change in any version.
+package threshold
+
+// Set holds all thresholds of a graph. Its zero value is not usable, so start with Default.
+type Set struct {
+	Tuning
+	Truncation
+}
+
+// Tuning holds the thresholds that choose between algorithms. They affect the cost of a question and the order of
+// a list, but never turn one decision into another.
+type Tuning struct {
+	// MaxInlined limits the programs that the compiler inlines into one union.
+	MaxInlined int
+	// MaxIncluded limits the programs that the compiler records as included in a union.
+	MaxIncluded int
+	// MaxCoverSteps limits the work of deciding whether an arrow in a union is redundant.
+	MaxCoverSteps int
+	// MaxVisits is the number of visited expressions and shapes after which only small stored relations are inlined.
+	MaxVisits int
+	// MinAllowance is the minimum memory, in bytes, for each optimization and cache of a graph, so that small schemas get all of
+	// them.
+	MinAllowance int
+	// KindBits limits a set of subject kinds to 2^KindBits bits. In a larger schema several kinds share a bit, so a check skips
+	// fewer branches, and may meet a negative cycle that it would otherwise skip.
+	KindBits int
+	// MaxFamily limits the relations in a family. A relation with a larger family is not treated as a group relation.
+	MaxFamily int
+	// MaxSearches limits the average number of union searches per program. A graph that exceeds this or one of the next three
+	// limits has no union searches.
+	MaxSearches int
+	// SpareSearches is the number of additional searches, for the sake of small schemas.
+	SpareSearches int
+	// MaxSearchSteps limits the work of compiling the searches.
+	MaxSearchSteps int
+	// MaxOutlineEdges limits the edges in the outlines of all programs.
+	MaxOutlineEdges int
+	// MaxRefinements limits the rounds of partition refinement that find programs that can share a search.
+	MaxRefinements int
+	// MaxSmallRoles is the number of roles above which a search keeps them in a bit set instead of a hash table.
+	MaxSmallRoles int
+	// MaxArrows limits the roles that lead to other objects in a search with a bit set.
+	MaxArrows int
+
+	// MaxSmallVisits is the number of visits up to which a search finds duplicates by a scan instead of a hash table.
+	MaxSmallVisits int
+	// MaxGroups limits the groups that a check collects for its subjects. If there are more, it visits the groups that the object
+	// names.
+	MaxGroups int
+	// MaxSkippedPerPause limits the invisible tuple versions that a question skips between two pauses.
+	MaxSkippedPerPause int
+	// MaxDepends is the number of entries at which the cache of dependencies is emptied.
+	MaxDepends int
+	// IdleTuples is the number of tuples that a decision follows before it searches from the subjects.
+	IdleTuples int
+	// IdleCredit is the credit that a goal must earn, and loses, before its search begins.
+	IdleCredit int
+	// CreditPerTuple is the number of reads that a search earns for each tuple that the walk follows to its goal.
+	CreditPerTuple int
+	// MaxGoals limits the searches that one walk begins, because each may have to build an index.
+	MaxGoals int
+	// FirstChoice is the number of reads after which a search first looks for narrower operands of intersections.
+	FirstChoice int
+	// ExpensiveWalk is the number of reads after which a check also searches for its own object.
+	ExpensiveWalk int
+	// MinTrialReads is the minimum number of reads that the trial of a path may make.
+	MinTrialReads int
+	// MaxStrayTuples is the number of tuples that a trial follows between two tuples of its path.
+	MaxStrayTuples int
+
+	// MaxEstimateReads limits the reads for all estimates of one list.
+	MaxEstimateReads int
+	// MaxEstimates limits the operands that one list or search estimates, and so the size of a cursor.
+	MaxEstimates int
+	// FreeEstimates is the number of operands whose indexes cost no reads. Each edge of a further index costs one.
+	FreeEstimates int
+	// MaxNarrowedCandidates is the size up to which a narrow operand replaces the preferred one in a list of candidates.
+	MaxNarrowedCandidates int
+	// MaxReusedEntries is the size at which a memo that several decisions share is discarded.
+	MaxReusedEntries int
+
+	// ReadsPerTurn is the number of reads after which an impact analysis turns to its next permission.
+	ReadsPerTurn int
+	// ProbeAbove is the number of atoms above which an impact analysis first checks each subject of a group at only one of them.
+	ProbeAbove int
+	// PeerReadsPerRow limits the reads with which a review looks for subjects that have the same paths.
+	PeerReadsPerRow int
+}
+
+// Truncation holds the thresholds beyond which an explanation or an analysis leaves something out. What remains
+// must still be true.
+type Truncation struct {
+	// MaxExplained limits the reads of an explanation, which keeps every tuple that it reads in memory.
+	MaxExplained int
+	// MaxSteps is the approximate limit on the steps of an explanation.
+	MaxSteps int
+	// MaxShown limits the tuples that an explanation shows for one relation or arrow.
+	MaxShown int
+	// MaxPathWork limits the work of all searches for single paths in one explanation. The default is enough for MaxExplained
+	// tuples.
+	MaxPathWork int
+	// MaxGrantWork limits the work of the search for further grants.
+	MaxGrantWork int
+	// MaxGrantPaths limits the paths of one grant.
+	MaxGrantPaths int
+	// MaxPathTuples limits the tuples of one path.
+	MaxPathTuples int
+	// MaxGrantsTuples limits the tuples on the paths of all grants of a question. The first grant may exceed it.
+	MaxGrantsTuples int
+
+	// MaxRounds limits the further explanations in which a denial assumes that expired or conditional tuples grant access.
+	MaxRounds int
+	// MaxAssumed limits the tuples that are assumed to grant access.
+	MaxAssumed int
+	// MaxSubjectTuples limits the subject's tuples that are searched for expired ones.
+	MaxSubjectTuples int
+	// MaxExpiredReads limits the reads for checking those tuples.
+	MaxExpiredReads int
+	// MaxFound limits the remedies whose effects are computed.
+	MaxFound int
+	// MaxCandidates limits the tuples that are tried as the next change of a remedy.
+	MaxCandidates int
+	// MaxOwnTuples limits the changes in the remedy that deletes the subject's own tuples.
+	MaxOwnTuples int
+	// MaxFindReads limits the reads for finding remedies.
+	MaxFindReads int
+	// MaxEffectReads limits the reads for computing the effects of all remedies.
+	MaxEffectReads int
+	// MaxKeptObjects limits the objects that are examined for access that outlasts one deleted tuple.
+	MaxKeptObjects int
+	// MaxKeptCandidates limits the accesses that are examined for all deleted tuples together.
+	MaxKeptCandidates int
+
+	// MaxImpactSize limits the memory of an impact analysis, in units of about 50 bytes.
+	MaxImpactSize int
+}
+
+// Default returns the thresholds for production.
+func Default() Set {
+	return Set{
+		Tuning: Tuning{
+			MaxInlined:      64,
+			MaxIncluded:     64,
+			MaxCoverSteps:   1 << 12,
+			MaxVisits:       1 << 23,
+			MinAllowance:    1 << 20,
+			KindBits:        10,
+			MaxFamily:       16,
+			MaxSearches:     4,
+			SpareSearches:   64,
+			MaxSearchSteps:  1 << 25,
+			MaxOutlineEdges: 1 << 21,
+			MaxRefinements:  16,
+			MaxSmallRoles:   32,
+			MaxArrows:       8,
+
+			MaxSmallVisits:     16,
+			MaxGroups:          64,
+			MaxSkippedPerPause: 4096,
+			MaxDepends:         4096,
+			IdleTuples:         32,
+			IdleCredit:         16,
+			CreditPerTuple:     2,
+			MaxGoals:           64,
+			FirstChoice:        64,
+			ExpensiveWalk:      1024,
+			MinTrialReads:      1024,
+			MaxStrayTuples:     48,
+
+			MaxEstimateReads:      32_768,
+			MaxEstimates:          128,
+			FreeEstimates:         16,
+			MaxNarrowedCandidates: 10_000,
+			MaxReusedEntries:      1 << 14,
+
+			ReadsPerTurn:    4096,
+			ProbeAbove:      64,
+			PeerReadsPerRow: 20,
+		},
+		Truncation: Truncation{
+			MaxExplained:    500_000,
+			MaxSteps:        2000,
+			MaxShown:        20,
+			MaxPathWork:     4_000_000,
+			MaxGrantWork:    1_000_000,
+			MaxGrantPaths:   16,
+			MaxPathTuples:   1000,
+			MaxGrantsTuples: 2000,
+
+			MaxRounds:         3,
+			MaxAssumed:        100,
+			MaxSubjectTuples:  1000,
+			MaxExpiredReads:   100_000,
+			MaxFound:          12,
+			MaxCandidates:     40,
+			MaxOwnTuples:      100,
+			MaxFindReads:      600_000,
+			MaxEffectReads:    6_000_000,
+			MaxKeptObjects:    20,
+			MaxKeptCandidates: 300,
+
+			MaxImpactSize: 2 << 20,
+		},
+	}
+}
