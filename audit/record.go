@@ -72,6 +72,8 @@ type Record struct {
 	CorrelationID string `json:"correlation_id,omitempty"`
 	// Reason is the caller's own explanation of a change. For a refused call, it is the reason of the error.
 	Reason string `json:"reason,omitempty"`
+	// Checks holds the checks that authorized a write, as OBJECT#PERMISSION@SUBJECT, without their context.
+	Checks []string `json:"checks,omitempty"`
 
 	// Deleted holds the old form of the tuples that were deleted or replaced, in the syntax of
 	// tuple.ParseTuple. Very large caveat contexts are replaced with tuple.OmittedContext.
@@ -253,6 +255,7 @@ func AppendChange(dst []byte, logName string, e *store.Effect) []byte {
 			dst = appendText(append(dst, f.name...), f.value)
 		}
 	}
+	dst = appendTuples(dst, `,"checks":[`, checksOf(c), false)
 	deleted, hasOmitted := limitContexts(e.Deleted)
 	// The tuples that a replacement deletes may come in a different order on each node.
 	hasReplacement := slices.ContainsFunc(c.Updates, func(u store.Update) bool { return u.Op == store.OpReplace })
@@ -273,6 +276,16 @@ func AppendChange(dst []byte, logName string, e *store.Effect) []byte {
 		dst = appendText(append(dst, `,"organizations":`...), readers)
 	}
 	return append(dst, '}', '\n')
+}
+
+// checksOf returns the checks of an authorized write in the form of tuples.
+func checksOf(c *store.Command) (checks []tuple.Tuple) {
+	for i := range c.Preconditions {
+		if p := &c.Preconditions[i]; p.Kind == store.PreAllowed {
+			checks = append(checks, tuple.Tuple{Object: p.Object, Relation: p.Relation, Subject: p.Subject})
+		}
+	}
+	return checks
 }
 
 // kindOf returns the kind of an effect's record, or "" if it needs none.

@@ -124,7 +124,7 @@ func (s *WriteSearch) addLine(line, written []byte) error {
 	if r.Tenant != name {
 		return nil
 	}
-	brief := &Record{ID: r.ID, Kind: r.Kind, Time: r.Time, Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, Reason: r.Reason}
+	brief := &Record{ID: r.ID, Kind: r.Kind, Time: r.Time, Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, Reason: r.Reason, Checks: r.Checks}
 	for _, quoted := range matches {
 		for _, i := range s.wanted[quoted] {
 			s.Found[i] = brief

@@ -49,6 +49,9 @@ const (
 	SchemaUnchanged
 	// UpdatesUnchanged requires that no tuple that the write updates has changed after Since.
 	UpdatesUnchanged
+	// CheckAllowed requires that Check is allowed just before the write, at the write's position in the log. Only
+	// Tenant.Write accepts it, and the caller needs ScopeCheck.
+	CheckAllowed
 )
 
 // A Precondition is a condition for a write to take effect.
@@ -59,6 +62,8 @@ type Precondition struct {
 	Relation string
 	// Since is a consistency token.
 	Since string
+	// Check must be set if Kind is CheckAllowed.
+	Check *WriteCheck
 }
 
 // A WriteRequest changes tuples atomically.
@@ -107,6 +112,13 @@ func (tn *Tenant) write(ctx context.Context, by Caller, r WriteRequest, incarnat
 	}
 	if err := checkMetadata(r.Metadata); err != nil {
 		return WriteResult{}, err
+	}
+	if r.checkCount() > 0 {
+		if incarnation != 0 {
+			// This is one step of a longer operation.
+			return WriteResult{}, checksUnsupported()
+		}
+		return tn.writeAuthorized(ctx, by, r)
 	}
 	return tn.log.writeValidated(ctx, func() (store.Command, error) { return tn.writeCommand(ctx, by, r) }, incarnation)
 }
@@ -210,7 +222,12 @@ func (tn *Tenant) writeCommand(ctx context.Context, by Caller, r WriteRequest) (
 	if err != nil {
 		return store.Command{}, err
 	}
-	c := store.Command{
+	return tn.writeCommandAt(ctx, v, by, r)
+}
+
+// writeCommandAt is writeCommand for the schema of the view v.
+func (tn *Tenant) writeCommandAt(ctx context.Context, v store.View, by Caller, r WriteRequest) (c store.Command, err error) {
+	c = store.Command{
 		Kind: store.KindWrite, Tenant: tn.name.stored, Incarnation: v.Incarnation(),
 		Actor: by.Name, Address: by.Address, Reason: by.Reason, RequestID: r.RequestID, Updates: r.Updates,
 	}
@@ -359,6 +376,12 @@ func convertPreconditions(in []Precondition) ([]store.Precondition, error) {
 			sp.Kind, sp.Record = store.PreRecordUnchanged, store.SchemaRecord
 		case UpdatesUnchanged:
 			sp.Kind = store.PreUpdatesUnchanged
+		case CheckAllowed:
+			var err error
+			sp, err = p.Check.precondition()
+			if err != nil {
+				return nil, err
+			}
 		default:
 			return nil, internal(fmt.Errorf("precondition kind %d", p.Kind))
 		}
@@ -375,12 +398,18 @@ func convertPreconditions(in []Precondition) ([]store.Precondition, error) {
 }
 
 // hasToken reports whether p uses a token.
-func (p *Precondition) hasToken() bool { return p.Kind != TuplesMatch && p.Kind != TuplesAbsent }
+func (p *Precondition) hasToken() bool {
+	return p.Kind == RowUnchanged || p.Kind == SchemaUnchanged || p.Kind == UpdatesUnchanged
+}
 
 // validatePreconditions validates filters against the schema, and tokens against the
 // cluster.
 func (tn *Tenant) validatePreconditions(ctx context.Context, g *graph.Graph, in []Precondition) error {
 	for i, p := range in {
+		if p.Kind == CheckAllowed {
+			// Its evaluation validates it.
+			continue
+		}
 		field := fmt.Sprintf("preconditions[%d]", i)
 		if p.hasToken() {
 			if _, err := tn.revisionOfToken(ctx, p.Since, field+".since"); err != nil {
@@ -456,6 +485,9 @@ func outcomeError(o store.Outcome, c *store.Command) *Error {
 		e.Field = fmt.Sprintf("preconditions[%d]", o.Index)
 		e.Message = fmt.Sprintf("precondition %d failed: %s", o.Index, o.Detail)
 		e.Fix = "read again and repeat the decision"
+	case store.CodeFactsChanged:
+		// Clients do not see this error, because writeAuthorized retries.
+		e.Reason = apierr.Conflict
 	case store.CodeHorizon:
 		e.Reason = apierr.TokenTooOld
 		e.Field = fmt.Sprintf("preconditions[%d].since", o.Index)

@@ -37,8 +37,8 @@ func (s SingleRelations) IsAcyclic(typ, relation string) bool {
 // HasAcyclic reports whether any relation is acyclic.
 func (s SingleRelations) HasAcyclic() bool { return len(s.linesWith([]byte(acyclicMark), 1)) > 0 }
 
-// acyclicOf returns the sorted names of the acyclic relations of a type.
-func (s SingleRelations) acyclicOf(typ string) []string {
+// AcyclicOf returns the sorted names of the acyclic relations of a type.
+func (s SingleRelations) AcyclicOf(typ string) []string {
 	return s.linesWith([]byte(acyclicMark+typ+"#"), len(s))
 }
 
@@ -132,7 +132,7 @@ type Hierarchy struct {
 	stored func(object tuple.Object, relation string) tuple.Object
 	// changed maps each changed object and relation to its subject, or to the zero object if it has none.
 	changed map[tuple.Key]tuple.Object
-	// relations caches the results of acyclicOf.
+	// relations caches the results of AcyclicOf.
 	relations map[string][]string
 }
 
@@ -158,7 +158,7 @@ func NewHierarchy(single SingleRelations, stored func(object tuple.Object, relat
 func (h *Hierarchy) Relations(typ string) []string {
 	relations, isKnown := h.relations[typ]
 	if !isKnown {
-		relations = h.single.acyclicOf(typ)
+		relations = h.single.AcyclicOf(typ)
 		h.relations[typ] = relations
 	}
 	return relations
@@ -369,7 +369,7 @@ func (h *liveHierarchy) idOf(o tuple.Object) ObjectID {
 func (h *liveHierarchy) typeNamed(name string) *liveType {
 	typ := h.byName[name]
 	if typ == nil {
-		typ = &liveType{sym: h.g.syms.Lookup(name), relations: h.single.acyclicOf(name)}
+		typ = &liveType{sym: h.g.syms.Lookup(name), relations: h.single.AcyclicOf(name)}
 		for _, relation := range typ.relations {
 			typ.relationSyms = append(typ.relationSyms, h.g.syms.Lookup(relation))
 		}

@@ -89,9 +89,10 @@ func (l *mixedLog) write(tenant string, now int64) Command {
 	if len(c.Updates) <= 5 {
 		example := crowdedTuple(r, 0)
 		c.Preconditions = []Precondition{{
-			Kind: PreTuplesMatch + PreconditionKind(r.IntN(int(PreSingle))), Filter: filterFor(r, example), Record: record,
+			Kind: PreTuplesMatch + PreconditionKind(r.IntN(int(PreAllowed))), Filter: filterFor(r, example), Record: record,
 			Object: example.Object, Relation: example.Relation, Params: []Param{{"c0", "p1"}}, Since: l.s.Revision() - min(l.s.Revision(), r.Uint64N(20)),
 		}}
+		c.Facts = Facts{Until: maxTime, Tuples: []Fact{{Kind: FactStored + FactKind(r.IntN(3)), Tuple: example, Count: r.IntN(3)}}}
 	}
 	if r.IntN(2) == 0 {
 		c.RequestID = uuid7(now+int64(r.IntN(13)-11)*int64(time.Minute), r.Uint64N(1<<48))
@@ -147,7 +148,7 @@ func TestApply_DoesNotDependOnCompactionsOrRestores(t *testing.T) {
 			}
 		})
 	}
-	for _, code := range []Code{OK, CodePrecondition, CodeHorizon, CodeRequestTooOld, CodeAlreadyExists, CodeNotSingle} {
+	for _, code := range []Code{OK, CodePrecondition, CodeHorizon, CodeRequestTooOld, CodeAlreadyExists, CodeNotSingle, CodeFactsChanged} {
 		if seen[code] < 5 {
 			t.Errorf("got the outcomes %v, want %q at least 5 times to cover it", seen, code)
 		}

@@ -58,6 +58,9 @@ const (
 	// CodeTooManyFollowed means that the updates up to Updates[Index] have more than MaxFollowedObjects objects
 	// above them in the acyclic relations.
 	CodeTooManyFollowed
+	// CodeFactsChanged means that Facts.Tuples[Index] does not hold, or that the command's time is outside the interval
+	// of its facts; see Outcome.RejectedTime. The checks must be evaluated again.
+	CodeFactsChanged
 )
 
 var codeText = [...]string{
@@ -83,6 +86,7 @@ var codeText = [...]string{
 	CodeCycle:             "the relation is acyclic",
 	CodeTooDeep:           "too many tuples above one of an acyclic relation",
 	CodeTooManyFollowed:   "too many tuples above those of one write",
+	CodeFactsChanged:      "the facts behind a check have changed",
 }
 
 func (c Code) String() string {

@@ -10,6 +10,10 @@ import (
 // preconditions checks c's preconditions in order. It returns the failed outcome for the first one
 // that does not hold, or an outcome with the code OK.
 func (a *applier) preconditions(g *generation, c *Command) Outcome {
+	// The checks come first, so that a caller who is not allowed learns nothing from the other conditions.
+	if out := a.verifyFacts(g, c); out.Code != OK {
+		return out
+	}
 	updates := updateChanges{g: g, updates: c.Updates}
 	for i := range c.Preconditions {
 		p := &c.Preconditions[i]
@@ -58,7 +62,7 @@ func (a *applier) preconditions(g *generation, c *Command) Outcome {
 
 // hasSince reports whether p's kind uses the field Since.
 func (p *Precondition) hasSince() bool {
-	return p.Kind != PreTuplesMatch && p.Kind != PreTuplesAbsent && p.Kind != PreRecordEquals
+	return p.Kind != PreTuplesMatch && p.Kind != PreTuplesAbsent && p.Kind != PreRecordEquals && p.Kind != PreAllowed
 }
 
 // readsNewTuples reports whether p reads the tuple versions after Since.

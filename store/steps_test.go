@@ -32,7 +32,7 @@ func applyCounted(t testing.TB, s *Store, c Command) (out Outcome, steps, limit 
 	out = apply(t, s, s.Revision()+1, c)[0]
 	steps = s.steps + g.steps + g.live.steps - before
 
-	items := 1 + len(c.Updates) + len(c.Preconditions) + len(c.Records) + len(c.Counts) + len(c.Empty) + out.Counts.Deleted
+	items := 1 + len(c.Updates) + len(c.Preconditions) + len(c.Facts.Tuples) + len(c.Records) + len(c.Counts) + len(c.Empty) + out.Counts.Deleted
 	for _, p := range c.Preconditions {
 		items += len(p.Params)
 		if p.readsNewTuples() {
@@ -311,7 +311,7 @@ func (s *script) command(rev uint64) Command {
 		t := s.tuples()(0)
 		c.Empty = []EmptyShape{{Type: t.Object.Type, Relation: t.Relation, SubjectType: t.Subject.Type, Caveat: t.Caveat, AnyCaveat: s.next(2) == 1}}
 	default:
-		kind, omitted, t := PreTuplesMatch+PreconditionKind(s.next(int(PreSingle))), s.next(64), s.tuples()(0)
+		kind, omitted, t := PreTuplesMatch+PreconditionKind(s.next(int(PreAllowed))), s.next(64), s.tuples()(0)
 		f := t.Key().Filter()
 		for i, field := range []*string{&f.Type, &f.ID, &f.Relation, &f.SubjectType, &f.SubjectID, &f.SubjectRelation} {
 			if omitted>>i&1 == 1 {
@@ -320,6 +320,7 @@ func (s *script) command(rev uint64) Command {
 		}
 		p := Precondition{Kind: kind, Filter: f, Record: "a", Object: t.Object, Relation: t.Relation, Since: since, Params: []Param{{t.Caveat, t.Caveat}}}
 		c.Preconditions = []Precondition{p}
+		c.Facts = Facts{Until: maxTime, Tuples: []Fact{{Kind: FactStored + FactKind(omitted%3), Tuple: t}}}
 	}
 	return c
 }

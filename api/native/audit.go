@@ -164,6 +164,9 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 		AfterRevision: r.After, TokenBefore: r.TokenBefore, TokenAfter: r.TokenAfter,
 		MetadataJson: r.Metadata, MetadataCut: r.IsMetadataCut, ContextsOmitted: r.HasOmittedContexts, CorrelationId: r.CorrelationID,
 	}
+	for _, check := range protoTuples(r.Checks) {
+		out.Checks = append(out.Checks, &pembav1.AuditCheck{Object: check.GetObject(), Permission: check.GetRelation(), Subject: check.GetSubject()})
+	}
 	// Only records that describe calls have a count.
 	if r.Count > 0 {
 		out.Refused = &pembav1.RefusedCall{NodeId: r.Node, Method: r.Method, Code: r.Code, Reason: r.Reason, Message: r.Message, Count: uint64(r.Count)}

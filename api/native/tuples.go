@@ -5,7 +5,6 @@ import (
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/proto/apierr"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -83,7 +82,7 @@ func writeRequestOf(ctx context.Context, r *pembav1.WriteRequest) (authz.WriteRe
 		request.Updates[i] = update
 	}
 	for i, p := range r.GetPreconditions() {
-		precondition, err := preconditionOf(elementPath("preconditions", i), p)
+		precondition, err := preconditionOf(ctx, elementPath("preconditions", i), p)
 		if err != nil {
 			return request, err
 		}
@@ -114,7 +113,7 @@ func updateOf(ctx context.Context, field string, p *pembav1.Update) (authz.Updat
 	return update, err
 }
 
-func preconditionOf(field string, p *pembav1.Precondition) (authz.Precondition, error) {
+func preconditionOf(ctx context.Context, field string, p *pembav1.Precondition) (authz.Precondition, error) {
 	var err error
 	precondition := authz.Precondition{}
 	switch c := p.GetCondition().(type) {
@@ -133,11 +132,22 @@ func preconditionOf(field string, p *pembav1.Precondition) (authz.Precondition, 
 		precondition.Kind = authz.UpdatesUnchanged
 		precondition.Since, err = tokenOf(field+".updates_unchanged", c.UpdatesUnchanged)
 	case *pembav1.Precondition_Allowed_:
-		err = &authz.Error{Reason: apierr.NotAllowed, Field: field, Message: "this server cannot evaluate checks in a write"}
+		return allowedOf(ctx, field+".allowed", c.Allowed)
 	default:
 		err = missing(field, "set one of its conditions")
 	}
 	return precondition, err
+}
+
+// allowedOf converts the check of an authorized write by the same rules as the request of Check.
+func allowedOf(ctx context.Context, field string, p *pembav1.Precondition_Allowed) (authz.Precondition, error) {
+	check, err := checkRequestOf(ctx, &pembav1.CheckRequest{
+		Object: p.GetObject(), Permission: p.GetPermission(), Subject: p.GetSubject(), ContextJson: p.GetContextJson(), ContextualTuples: p.GetContextualTuples(),
+	})
+	if err != nil {
+		return authz.Precondition{}, withFieldPrefix(field, err)
+	}
+	return authz.Precondition{Kind: authz.CheckAllowed, Check: &authz.WriteCheck{Question: check.Question, Contextual: check.Contextual}}, nil
 }
 
 func rowUnchangedOf(field string, p *pembav1.Precondition_RowUnchanged) (authz.Precondition, error) {

@@ -91,6 +91,7 @@ var limitSections = []struct {
 		{"updates in a write, or tuples in a batch of an import, also in SpiceDB's API", "{store.MaxUpdates}", fixed, TooMany},
 		{"the encoded size of a write", "{bytes store.MaxCommandBytes}", fixed, TooLarge},
 		{"preconditions of a write", "{api/native.maxPreconditions}", fixed, TooMany},
+		{"facts that justify the checks of a write, about three for each excluded group; they also count towards its size", "{store.MaxFacts}", fixed, TooLarge},
 		{"tuples that a write replaces", "{store.MaxReplaced}", fixed, TooManyReplaced},
 		{"the metadata of a write, in every API", "{bytes authz.MaxMetadataBytes}", fixed, TooLong},
 		{"the reason for a change", "{bytes api/guard.maxReasonBytes}", fixed, TooLong},

@@ -1,0 +1,227 @@
+package authz
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/tenantname"
+	"github.com/pemba-authz/pemba/proto/apierr"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A WriteCheck is the check of a CheckAllowed precondition.
+type WriteCheck struct {
+	Question
+	// Contextual holds tuples that exist only for this check.
+	Contextual []tuple.Tuple
+}
+
+// precondition returns the store's form of c. The context may be sensitive, so the log gets only a digest, which
+// is enough to recognize a retry.
+func (c *WriteCheck) precondition() (store.Precondition, error) {
+	p := store.Precondition{Kind: store.PreAllowed, Object: c.Object, Relation: c.Permission, Subject: c.Subject}
+	if len(c.Context)+len(c.Contextual)+len(c.Implied) == 0 {
+		return p, nil
+	}
+	// The encoder sorts the keys of maps.
+	text, err := json.Marshal([]any{c.Context, c.Contextual, c.Implied})
+	if err != nil {
+		return p, internal(err)
+	}
+	sum := sha256.Sum256(text)
+	p.Value = sum[:16]
+	return p, nil
+}
+
+// checkCount returns the number of CheckAllowed preconditions.
+func (r *WriteRequest) checkCount() (n int) {
+	for i := range r.Preconditions {
+		if r.Preconditions[i].Kind == CheckAllowed {
+			n++
+		}
+	}
+	return n
+}
+
+// An authorizedWrite is the state of a write with checks across its attempts. See graph/FACTS.md.
+type authorizedWrite struct {
+	tenant  *Tenant
+	by      Caller
+	request WriteRequest
+
+	// stableSince holds the revisions at which the first and the latest conflicting attempt were evaluated.
+	stableSince []uint64
+	// logTime is the time that the log gave the previous attempt, if the attempt failed because of it, and otherwise 0.
+	// The next attempt is evaluated at that time, so it need not wait for this node's clock to agree.
+	logTime int64
+
+	// evaluator and results describe the latest evaluation, which is the only one that is counted and logged.
+	evaluator Evaluator
+	results   []writeCheckResult
+}
+
+type writeCheckResult struct {
+	check *WriteCheck
+	BatchResult
+}
+
+// writeAuthorized implements Write for a request with checks. It retries after conflicts until ctx ends.
+func (tn *Tenant) writeAuthorized(ctx context.Context, by Caller, r WriteRequest) (WriteResult, error) {
+	if err := RightsOf(ctx).requireIn(tn.name.shown, ScopeCheck, `a write with the precondition "allowed"`); err != nil {
+		return WriteResult{}, err
+	}
+	// A Retrying tenant treats every outcome of a retry as final, but facts can hold again when the first attempt
+	// arrives. A tenant that is being restored may still lack its bans.
+	if tn.log.retries || tenantname.Name(tn.name.stored).IsRestoring() {
+		return WriteResult{}, checksUnsupported()
+	}
+	CountChecks(ctx, 1+r.checkCount())
+	w := authorizedWrite{tenant: tn, by: by, request: r}
+	defer w.recordChecks(ctx)
+	for conflicts := 0; ; conflicts++ {
+		result, err := tn.log.writeValidated(ctx, func() (store.Command, error) { return w.command(ctx) }, 0)
+		if errors.Is(err, commitlog.ErrTooLarge) {
+			return WriteResult{}, tooManyFacts()
+		}
+		rejected, ok := errors.AsType[*store.OutcomeError](err)
+		if !ok || rejected.Outcome.Code != store.CodeFactsChanged {
+			return result, err
+		}
+		w.logTime = rejected.Outcome.RejectedTime()
+		w.stableSince = append(w.stableSince[:min(conflicts, 1)], w.evaluator.Revision())
+		if conflicts > 1 {
+			if err := Sleep(ctx, rand.N(min(time.Duration(conflicts)*time.Millisecond, retryPause))); err != nil {
+				return WriteResult{}, contextError(err)
+			}
+		}
+		if err := tn.log.Wait(ctx, rejected.Outcome.Revision); err != nil {
+			return WriteResult{}, nodeError(err)
+		}
+	}
+}
+
+// command validates the write and evaluates its checks at this node's newest view. That view may be stale: Apply
+// verifies an "allowed", and writeValidated catches up before it returns an error.
+func (w *authorizedWrite) command(ctx context.Context) (store.Command, error) {
+	tn := w.tenant
+	w.results = nil
+	v, err := tn.latestView()
+	if err != nil {
+		return store.Command{}, err
+	}
+	c, err := tn.writeCommandAt(ctx, v, w.by, w.request)
+	if err != nil {
+		return c, err
+	}
+	c.Facts, err = w.evaluate(ctx, v)
+	if err == nil || c.RequestID == "" {
+		return c, err
+	}
+	// An earlier attempt may have removed the permission.
+	switch earlier := tn.log.Store().Preview(&c).Outcome; {
+	case earlier.Replayed:
+		// writeValidated returns that outcome, so nothing was denied.
+		w.results = nil
+	case earlier.Code == store.CodeRequestTooOld || earlier.Code == store.CodeRequestReused:
+		_, err = tn.log.writeResult(&c, earlier)
+	}
+	return c, err
+}
+
+// evaluate returns the facts that justify all checks at v, or an error for the first check that is not allowed.
+func (w *authorizedWrite) evaluate(ctx context.Context, v store.View) (store.Facts, error) {
+	tn, ev := w.tenant, &w.evaluator
+	g, _, err := tn.graphOf(ctx, v)
+	if err != nil {
+		return store.Facts{}, err
+	}
+	*ev = Evaluator{service: tn.service, tenant: tn.name.shown, recording: tn.recording, mode: Latest, task: &task{scheduler: tn.service.scheduler}}
+	defer ev.task.release()
+	if err := ev.use(ctx, tn, v, g, tn.log.token(v)); err != nil {
+		return store.Facts{}, err
+	}
+	ev.Time = cmp.Or(w.logTime, ev.Time)
+
+	var facts store.FactSet
+	for i, p := range w.request.Preconditions {
+		if p.Kind != CheckAllowed {
+			continue
+		}
+		answer, part, err := ev.justify(ctx, p.Check, w.stableSince)
+		w.results = append(w.results, writeCheckResult{p.Check, BatchResult{answer, err}})
+		switch {
+		case err != nil:
+			return store.Facts{}, contextError(err).underField(fmt.Sprintf("preconditions[%d].allowed", i))
+		case answer.Decision != Allowed:
+			return store.Facts{}, notAllowed(i, p.Check, answer)
+		}
+		facts.Add(part)
+		if len(facts.Tuples) > store.MaxFacts {
+			return store.Facts{}, tooManyFacts()
+		}
+	}
+	return facts.Facts, nil
+}
+
+// justify answers a check. If it is allowed, justify also returns its facts. Errors have type *Error.
+func (ev *Evaluator) justify(ctx context.Context, c *WriteCheck, stableSince []uint64) (Answer, store.Facts, error) {
+	if err := ev.gaps.requireUnaffected(ev.graph, c.Object.Type, c.Permission); err != nil {
+		return Answer{}, store.Facts{}, err
+	}
+	buffer := newQuestionBuffer(ev)
+	defer buffer.release(1)
+	q := buffer.put(0, ev, &c.Question, c.Contextual)
+	var facts store.Facts
+	answer, err := ev.graph.Check(ctx, ev.view, q)
+	if err == nil && answer.Decision == Allowed {
+		facts, err = ev.graph.Justify(ctx, ev.view, q, stableSince...)
+	}
+	switch {
+	case errors.Is(err, graph.ErrTooManyFacts):
+		return Answer{}, store.Facts{}, tooManyFacts()
+	case err != nil:
+		return Answer{}, store.Facts{}, questionErrorFor(ctx, err)
+	}
+	return answer, facts, nil
+}
+
+func (w *authorizedWrite) recordChecks(ctx context.Context) {
+	for _, r := range w.results {
+		w.evaluator.recordCheck(ctx, &r.check.Question, r.check.Contextual, &r.Answer, r.Err)
+	}
+}
+
+// notAllowed returns the error for the check of precondition i, which is denied or conditional.
+func notAllowed(i int, c *WriteCheck, a Answer) *Error {
+	e := &Error{Reason: apierr.NotAllowed, Field: fmt.Sprintf("preconditions[%d]", i),
+		Value: tuple.Key{Object: c.Object, Relation: c.Permission, Subject: c.Subject}.String()}
+	subject, object := truncate(c.Subject.String()), truncate(c.Object.String())
+	if a.Decision == Conditional {
+		e.Message = fmt.Sprintf("whether %s has the permission %s on %s depends on missing caveat context", subject, c.Permission, object)
+		e.Fix = "add " + strings.Join(a.Missing, ", ") + " to the context of the check"
+		return e
+	}
+	e.Message = fmt.Sprintf("%s does not have the permission %s on %s", subject, c.Permission, object)
+	return e
+}
+
+func tooManyFacts() *Error {
+	return &Error{Reason: apierr.TooLarge,
+		Message: fmt.Sprintf("the write and the facts that justify its checks exceed %d bytes or %d facts", store.MaxCommandBytes, store.MaxFacts),
+		Fix:     "send fewer updates or checks, or reduce the number of groups and objects under the permission's exclusions and .all()"}
+}
+
+func checksUnsupported() *Error {
+	return &Error{Reason: apierr.InvalidWrite, Field: "preconditions", Message: `this operation does not support the precondition "allowed"`,
+		Fix: "use it in a single Write of the native API"}
+}

@@ -1,0 +1,173 @@
+package graph
+
+import (
+	"math"
+
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A factCollector converts the reads of a proof to facts.
+type factCollector struct {
+	w     *walk
+	facts store.Facts
+	seen  map[tupleRead]bool
+}
+
+// collectFacts returns the facts on which a proof rests. They are incomplete if the walk ends meanwhile.
+func collectFacts(w *walk, proof input) (store.Facts, error) {
+	c := factCollector{w: w, facts: store.Facts{Since: math.MinInt64, Until: math.MaxInt64}, seen: map[tupleRead]bool{}}
+	visited := map[*gate]bool{}
+	for todo := []input{proof}; len(todo) > 0; {
+		in := todo[len(todo)-1]
+		todo = todo[:len(todo)-1]
+		c.add(in.read)
+		if in.source != nil && !visited[in.source] {
+			visited[in.source] = true
+			todo = append(todo, in.source.support()...)
+		}
+	}
+	c.addConstraints()
+	if c.isOverLimit() {
+		return store.Facts{}, ErrTooManyFacts
+	}
+	return c.facts, nil
+}
+
+func (c *factCollector) isOverLimit() bool { return len(c.facts.Tuples) > store.MaxFacts }
+
+// add adds the facts that make a read return the same result again.
+func (c *factCollector) add(r tupleRead) {
+	switch {
+	case r.shape == nil:
+		return
+	case r.isRow:
+		c.addRow(r)
+		return
+	}
+	if c.w.contextual != nil {
+		if t := c.w.contextual.find(r.object, r.shape.id, r.subject); t != nil {
+			// The stored tuple is hidden, whatever becomes of it.
+			c.addExpiry(t.expires)
+			return
+		}
+	}
+	c.addTuple(r)
+}
+
+// begin reports whether the facts for r have yet to be added, and notes that they are.
+func (c *factCollector) begin(r tupleRead) bool {
+	if c.seen[r] || c.isOverLimit() {
+		return false
+	}
+	c.seen[r] = true
+	return c.w.chargeRead()
+}
+
+// addTuple states that a tuple is stored in its current form, or that it is absent.
+func (c *factCollector) addTuple(r tupleRead) {
+	if !c.begin(r) {
+		return
+	}
+	if !isLocal(r.object) && !isLocal(r.subject) {
+		if stored, ok := c.w.view.Find(r.object, r.shape.id, r.subject); ok {
+			c.addExpiry(stored.Expires)
+			c.facts.Tuples = append(c.facts.Tuples, store.Fact{Kind: store.FactStored, Tuple: c.w.view.Tuple(stored)})
+			return
+		}
+	}
+	c.facts.Tuples = append(c.facts.Tuples, store.Fact{Kind: store.FactAbsent, Tuple: c.nameOf(r)})
+}
+
+// addRow states all stored tuples of a row, and their number. That includes expired and hidden tuples, because
+// another tuple could otherwise take the place of one without changing the number.
+func (c *factCollector) addRow(r tupleRead) {
+	if !c.begin(r) {
+		return
+	}
+	row := c.w.row(r.object, r.shape)
+	for _, t := range row.contextual {
+		c.addExpiry(t.expires)
+	}
+	count := 0
+	for ; !c.isOverLimit() && c.w.step(&row.stored); count++ {
+		c.addTuple(tupleRead{shape: r.shape, object: r.object, subject: row.stored.Version().Subject})
+	}
+	c.facts.Tuples = append(c.facts.Tuples, store.Fact{Kind: store.FactCount, Tuple: c.nameOf(r), Count: count})
+}
+
+// addExpiry limits the facts to the side of an expiry on which the question was asked.
+func (c *factCollector) addExpiry(expires int64) {
+	switch {
+	case expires == 0:
+		// The tuple never expires.
+	case expires <= c.w.now:
+		c.facts.Since = max(c.facts.Since, expires)
+	default:
+		c.facts.Until = min(c.facts.Until, expires)
+	}
+}
+
+// addConstraints adds the rows that checkContextual has read. A contextual tuple is valid only while its single relation
+// has no other tuple, and while the acyclic relations above it do not lead back to it.
+func (c *factCollector) addConstraints() {
+	w := c.w
+	if w.contextual == nil {
+		return
+	}
+	single, symbols := w.view.SingleRelations(), w.view.Symbols()
+	var ancestors []store.ObjectID
+	for _, k := range w.contextual.order {
+		typ, relation := w.object(k.object).Type, symbols.Name(symbols.Shape(k.shape).Relation)
+		if single.Has(typ, relation) {
+			c.addRelation(k.object, typ, relation)
+		}
+		if single.IsAcyclic(typ, relation) {
+			ancestors = append(ancestors, k.subject)
+		}
+	}
+	for visited := map[store.ObjectID]bool{}; len(ancestors) > 0; ancestors = ancestors[1:] {
+		n := ancestors[0]
+		if visited[n] {
+			continue
+		}
+		visited[n] = true
+		typ := w.object(n).Type
+		for _, relation := range single.AcyclicOf(typ) {
+			ancestors = append(ancestors, c.addRelation(n, typ, relation)...)
+		}
+	}
+}
+
+// addRelation adds all rows of a relation of object n, and returns the subjects of their stored tuples.
+func (c *factCollector) addRelation(n store.ObjectID, typ, relation string) (subjects []store.ObjectID) {
+	g := c.w.g
+	program, ok := g.types[g.typeIndex[typ]].relations[relation]
+	if !ok {
+		return nil
+	}
+	shapes := g.shapesOf(program)
+	for i := range shapes {
+		c.addRow(tupleRead{shape: &shapes[i], object: n, isRow: true})
+		for row := c.w.row(n, &shapes[i]); c.w.step(&row.stored); {
+			subjects = append(subjects, row.stored.Version().Subject)
+		}
+	}
+	return subjects
+}
+
+// nameOf returns the key of r as a tuple. A row has no subject ID, unless it is the row of a wildcard.
+func (c *factCollector) nameOf(r tupleRead) tuple.Tuple {
+	symbols := c.w.view.Symbols()
+	sh := symbols.Shape(r.shape.id)
+	t := tuple.Tuple{Object: c.w.object(r.object), Relation: symbols.Name(sh.Relation), Subject: tuple.Subject{Type: symbols.Name(sh.SubjectType)}}
+	if r.shape.form == wildcard {
+		t.Subject.ID = tuple.Wildcard
+		return t
+	}
+	t.Subject.Relation = symbols.Name(sh.SubjectRelation)
+	if !r.isRow {
+		t.Subject.ID = c.w.object(r.subject).ID
+	}
+	return t
+}

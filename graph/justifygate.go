@@ -1,0 +1,227 @@
+package graph
+
+import "github.com/pemba-authz/pemba/store"
+
+// A gate is the AND or OR node of a circuit that stands for one claim.
+type gate struct {
+	claim
+	isAnd, isOn bool
+	inputs      []input
+	// deciding is the index of the input that has turned an OR gate on, or that keeps an AND gate off.
+	deciding int
+	// outputs lists the inputs that wait for this gate to turn on.
+	outputs []wire
+}
+
+// A wire leads to one input of a gate.
+type wire struct {
+	to    *gate
+	input int
+}
+
+// gateBytes and inputBytes estimate memory, including hash slots and the unused ends of slices.
+const gateBytes, inputBytes = 200, 100
+
+// An input is one operand of a gate.
+type input struct {
+	kind inputKind
+	// rewrite and object say what the input evaluates, unless it is a constant. circuit.connect sets source to their gate.
+	rewrite int32
+	object  store.ObjectID
+	source  *gate
+	// read is the data that the input relies on, if any.
+	read tupleRead
+}
+
+type inputKind uint8
+
+const (
+	alwaysOff inputKind = iota
+	alwaysOn
+	// sameCircuit follows another gate of the circuit.
+	sameCircuit
+	// ownCircuit is for the target of .all(), which must be decided without assumptions about the gate.
+	ownCircuit
+	// negatedCircuit is the negation of ownCircuit. It is for the right side of an exclusion.
+	negatedCircuit
+)
+
+// A tupleRead identifies one tuple, which need not exist, or a whole row. The zero value identifies nothing.
+type tupleRead struct {
+	shape *shape
+	// subject is 0 for a row, and for a wildcard that the store does not know.
+	object, subject store.ObjectID
+	isRow           bool
+}
+
+func constantInput(isOn bool) input {
+	if isOn {
+		return input{kind: alwaysOn}
+	}
+	return input{kind: alwaysOff}
+}
+
+// support returns the inputs on which the proof of a proven gate rests.
+func (g *gate) support() []input {
+	if g.isAnd == g.isOn {
+		return g.inputs
+	}
+	return g.inputs[g.deciding : g.deciding+1]
+}
+
+// passes reports whether a tuple with the value v can turn g on.
+func (g *gate) passes(v value) bool {
+	if g.allows {
+		return v.truth == allowed
+	}
+	return v.truth != denied
+}
+
+// addInputs builds g from its rewrite. The cases correspond to those of walk.eval.
+func (j *justifier) addInputs(g *gate) {
+	w := j.w
+	switch r := w.g.rewrites[g.rewrite]; r.op {
+	case opNil:
+		// An OR gate without inputs stays off.
+	case opSelf, opMember:
+		j.add(g, constantInput(w.eval(g.rewrite, g.object).truth == allowed))
+	case opProbe, opMembers:
+		for i := r.from; i < r.to; i++ {
+			sh := &w.g.shapes[i]
+			j.addSubjects(g, sh)
+			if r.op == opMembers && w.reaches(w.g.programs[sh.program].body) {
+				j.addTargets(g, sh, sh.program)
+			}
+		}
+	case opCall:
+		j.add(g, j.call(sameCircuit, r.from, g.object))
+	case opUnion, opIntersection:
+		g.isAnd = r.op == opIntersection
+		for _, k := range w.g.children[r.from:r.to] {
+			j.add(g, j.operand(sameCircuit, k, g.object))
+		}
+	case opExclusion:
+		g.isAnd = true
+		j.add(g, j.operand(sameCircuit, r.from, g.object))
+		j.add(g, j.operand(negatedCircuit, r.to, g.object))
+	case opArrow:
+		for _, h := range w.g.hops[r.from:r.to] {
+			if h.target >= 0 && w.canGrant(h.target) {
+				j.addTargets(g, &w.g.shapes[h.shape], h.target)
+			}
+		}
+	case opAll:
+		// Without a visible tuple, .all() denies, as an OR gate over the same rows does.
+		for _, h := range w.g.hops[r.from:r.to] {
+			row := w.row(g.object, &w.g.shapes[h.shape])
+			g.isAnd = g.isAnd || w.next(&row)
+		}
+		for _, h := range w.g.hops[r.from:r.to] {
+			j.addRow(g, &w.g.shapes[h.shape], ownCircuit, h.target)
+		}
+	default:
+		panic("graph: addInputs does not handle an opcode")
+	}
+}
+
+// operand returns the input for rewrite i on object n. It is a constant if the schema alone decides it.
+func (j *justifier) operand(kind inputKind, i int32, n store.ObjectID) input {
+	if !j.w.reaches(i) {
+		return constantInput(kind == negatedCircuit)
+	}
+	return input{kind: kind, rewrite: i, object: n}
+}
+
+// call returns the input for a program on object n. program is -1 if the type of n lacks the target of an arrow.
+func (j *justifier) call(kind inputKind, program int32, n store.ObjectID) input {
+	switch {
+	case program < 0:
+		return constantInput(false)
+	case j.w.member(program, n).truth == allowed:
+		return constantInput(true)
+	}
+	return j.operand(kind, j.w.g.programs[program].body, n)
+}
+
+// add appends an input to g. If its data was written too recently, it counts against the claim.
+func (j *justifier) add(g *gate, in input) {
+	if !j.isStable(in.read) {
+		in = constantInput(!g.allows)
+	}
+	g.inputs = append(g.inputs, in)
+	j.w.memory.kept += inputBytes
+}
+
+func (j *justifier) isStable(r tupleRead) bool {
+	switch {
+	case j.stableSince == anyRevision || r.shape == nil || isLocal(r.object) || isLocal(r.subject):
+		return true
+	case r.isRow:
+		return j.w.view.LastRowWrite(r.object, r.shape.id) <= j.stableSince
+	}
+	return j.w.view.LastWrite(r.object, r.shape.id, r.subject) <= j.stableSince
+}
+
+// addSubjects adds an input for each tuple of shape sh that would name one of the subjects. The tuples of other
+// subjects are not read, so they may change freely.
+func (j *justifier) addSubjects(g *gate, sh *shape) {
+	for i := range j.w.subjects {
+		if s := &j.w.subjects[i]; s.Type == sh.typ && s.Program == sh.program {
+			id := s.idForShape(sh)
+			j.addTuple(g, sh, id, j.w.find(g.object, sh, id), constantInput(true))
+		}
+	}
+}
+
+// addTuple adds an input for a tuple that has the value v and leads to target.
+func (j *justifier) addTuple(g *gate, sh *shape, subject store.ObjectID, v value, target input) {
+	if !g.passes(v) {
+		target = constantInput(false)
+	}
+	target.read = tupleRead{shape: sh, object: g.object, subject: subject}
+	j.add(g, target)
+}
+
+// addTargets adds inputs to an OR gate for a program on the subjects of a row. One tuple is enough to allow, so the
+// search from the subjects may skip the others. A denial needs the whole row.
+func (j *justifier) addTargets(g *gate, sh *shape, program int32) {
+	if !g.allows {
+		j.addRow(g, sh, sameCircuit, program)
+		return
+	}
+	w, first := j.w, len(g.inputs)
+	for row, read := w.row(g.object, sh), 0; w.nextOrInvisible(&row) && !w.hasEnded(); read++ {
+		var found *subjectSearch
+		if !w.narrowing.isIdle() {
+			found = w.narrow(goal(program))
+		}
+		switch {
+		case found != nil && read >= len(found.objects):
+			g.inputs = g.inputs[:first]
+			for _, n := range found.objects {
+				j.addTuple(g, sh, n, w.find(g.object, sh, n), j.call(sameCircuit, program, n))
+			}
+			return
+		case found == nil || found.has(row.subject):
+			j.addTuple(g, sh, row.subject, row.value, j.call(sameCircuit, program, row.subject))
+		}
+	}
+}
+
+// addRow adds an input for a program on the subject of every visible tuple of a row. A further, neutral input
+// stands for the absence of other tuples.
+func (j *justifier) addRow(g *gate, sh *shape, kind inputKind, program int32) {
+	w := j.w
+	noOthers := constantInput(g.isAnd)
+	noOthers.read = tupleRead{shape: sh, object: g.object, isRow: true}
+	j.add(g, noOthers)
+	for row := w.row(g.object, sh); w.next(&row) && !w.hasEnded(); {
+		if len(g.inputs) > store.MaxFacts {
+			// Give up this claim. Another path may do without it.
+			j.limitErr = ErrTooManyFacts
+			g.inputs = []input{constantInput(!g.allows)}
+			return
+		}
+		j.addTuple(g, sh, row.subject, row.value, j.call(kind, program, row.subject))
+	}
+}

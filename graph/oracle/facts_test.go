@@ -1,0 +1,244 @@
+package oracle_test
+
+import (
+	"errors"
+	"maps"
+	"math"
+	"slices"
+	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/oracle"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/oracletest"
+	"github.com/pemba-authz/pemba/test/random"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// omissions remove one kind of fact from a command. Each must let some write commit that the oracle does not allow.
+var omissions = map[string]func(*store.Command){
+	"stored tuples":  omitFacts(store.FactStored),
+	"absent tuples":  omitFacts(store.FactAbsent),
+	"row counts":     omitFacts(store.FactCount),
+	"interval start": func(c *store.Command) { c.Facts.Since = math.MinInt64 },
+	"interval end":   func(c *store.Command) { c.Facts.Until = math.MaxInt64 },
+	"schema":         func(c *store.Command) { c.SchemaRevision = 0 },
+}
+
+func omitFacts(kind store.FactKind) func(*store.Command) {
+	return func(c *store.Command) {
+		c.Facts.Tuples = slices.DeleteFunc(slices.Clone(c.Facts.Tuples), func(f store.Fact) bool { return f.Kind == kind })
+	}
+}
+
+// raceCounts summarizes the authorized writes of many races.
+type raceCounts struct {
+	// committed counts the writes that have committed, and revoked those that had lost their permission.
+	committed, revoked int
+	// wrong counts, for each omission, the revoked writes that committed with it.
+	wrong map[string]int
+}
+
+// A race evaluates checks, changes the world, and then applies the authorized writes.
+type race struct {
+	*oracletest.World
+	counts         *raceCounts
+	tuples         []tuple.Tuple
+	schemaRevision uint64
+	// candidates returns tuples that may be written.
+	candidates func() []tuple.Tuple
+}
+
+type justifiedCheck struct {
+	atom  oracle.Atom
+	facts store.Facts
+}
+
+var schemaWrite = store.Command{Kind: store.KindWrite, Tenant: oracletest.Tenant, Records: []store.RecordUpdate{{Key: store.SchemaRecord}}}
+
+// runRaces runs several races on the tuples of a revision, which must be the newest. The last one changes the schema.
+func runRaces(w *oracletest.World, rev uint64, rounds int, counts *raceCounts, candidates func() []tuple.Tuple) {
+	r := race{World: w, counts: counts, tuples: w.Tuples[rev], schemaRevision: w.Apply(schemaWrite), candidates: candidates}
+	for i := range rounds {
+		q := random.Question(w.Rand, w.Schema)
+		checks := r.justify(q)
+		if len(checks) == 0 {
+			continue
+		}
+		var changes []store.Command
+		switch {
+		case i == rounds-1:
+			w.Caveats = harness.Must(oracle.NewWorld(oracletest.Mutant(w.Rand, w.Schema), nil))
+			changes = []store.Command{schemaWrite}
+		case i%2 == 0:
+			changes = r.change(r.aroundFacts(pick(w.Rand, checks).facts))
+		default:
+			changes = r.change(r.againstFacts(pick(w.Rand, checks).facts))
+		}
+		if w.Rand.IntN(2) == 0 {
+			q.Now = random.Time(w.Rand)
+		}
+		r.commit(q, changes, checks)
+	}
+}
+
+func (r *race) solve(q *graph.Question) oracle.Table {
+	world := *r.Caveats
+	world.Tuples = r.tuples
+	return oracle.Solve(&world, q)
+}
+
+// justify returns allowed checks with their facts. Justify must succeed for exactly the checks that the oracle allows.
+func (r *race) justify(base graph.Question) (checks []justifiedCheck) {
+	table, v := r.solve(&base), oracletest.ViewOf(r.T, r.Store, 0)
+	for _, q := range oracletest.Questions(r.Rand, table, base, 30) {
+		atom := oracle.Atom{Object: q.Object, Relation: q.Permission}
+		stableSince := []uint64{r.Rand.Uint64N(v.Revision()), v.Revision() - 1}[:r.Rand.IntN(3)]
+		facts, err := r.Graph.Justify(r.T.Context(), v, &q, stableSince...)
+		switch want := table[atom].Value(); {
+		case want == oracle.Allowed && err == nil:
+			checks = append(checks, justifiedCheck{atom, facts})
+			if out := r.Store.Preview(new(r.command(q.Now, facts))).Outcome; out.Code != store.OK {
+				r.T.Fatalf("seed %d: the facts of %v do not hold in their own state: %v\n%+v", r.Seed, atom, out.Err(), facts)
+			}
+		case want == oracle.Allowed || !errors.Is(err, graph.ErrUnjustified):
+			r.T.Fatalf("seed %d: Justify(%+v) returned the error %v, and the oracle says %v\n%s", r.Seed, q, err, want, schema.Print(r.Schema))
+		}
+	}
+	return checks
+}
+
+func (r *race) command(now int64, facts store.Facts) store.Command {
+	return store.Command{Kind: store.KindWrite, Tenant: oracletest.Tenant, Time: now, SchemaRevision: r.schemaRevision,
+		Preconditions: []store.Precondition{{Kind: store.PreAllowed}}, Facts: facts}
+}
+
+// mentionedBy returns a function that reports whether the facts mention a tuple or its row.
+func mentionedBy(facts store.Facts) func(tuple.Tuple) bool {
+	keys := map[tuple.Key]bool{}
+	for _, f := range facts.Tuples {
+		keys[f.Tuple.Key()] = true
+	}
+	return func(t tuple.Tuple) bool {
+		row := t.Key()
+		row.Subject.ID = ""
+		return keys[t.Key()] || keys[row] && !t.Subject.IsWildcard()
+	}
+}
+
+// randomUpdates deletes half of the tuples and writes about as many.
+func (r *race) randomUpdates() (updates []store.Update) {
+	for _, t := range r.tuples {
+		if r.Rand.IntN(2) == 0 {
+			updates = append(updates, store.Update{Op: store.OpDelete, Tuple: t})
+		}
+	}
+	for _, t := range r.candidates() {
+		updates = append(updates, store.Update{Op: store.OpTouch, Tuple: t})
+	}
+	r.Rand.Shuffle(len(updates), func(i, j int) { updates[i], updates[j] = updates[j], updates[i] })
+	return updates
+}
+
+// aroundFacts changes much of what the facts do not mention, which exposes a missing fact.
+func (r *race) aroundFacts(facts store.Facts) []store.Update {
+	isMentioned := mentionedBy(facts)
+	return slices.DeleteFunc(r.randomUpdates(), func(u store.Update) bool { return isMentioned(u.Tuple) })
+}
+
+// againstFacts makes a few changes that the facts mention, which exposes a fact that is not verified.
+func (r *race) againstFacts(facts store.Facts) []store.Update {
+	isMentioned := mentionedBy(facts)
+	updates := slices.DeleteFunc(r.randomUpdates(), func(u store.Update) bool { return !isMentioned(u.Tuple) })
+	return updates[:min(len(updates), 1+r.Rand.IntN(3))]
+}
+
+// change applies the first update of each key to r.tuples, and returns the commands that do the same in the store.
+func (r *race) change(updates []store.Update) (commands []store.Command) {
+	isChanged := map[tuple.Key]bool{}
+	var distinct []store.Update
+	var written []tuple.Tuple
+	for _, u := range updates {
+		if isChanged[u.Tuple.Key()] {
+			continue
+		}
+		isChanged[u.Tuple.Key()] = true
+		distinct = append(distinct, u)
+		if u.Op == store.OpTouch {
+			written = append(written, u.Tuple)
+		}
+	}
+	r.tuples = append(slices.DeleteFunc(r.tuples, func(t tuple.Tuple) bool { return isChanged[t.Key()] }), written...)
+	for batch := range slices.Chunk(distinct, store.MaxUpdates) {
+		commands = append(commands, store.Command{Kind: store.KindWrite, Tenant: oracletest.Tenant, Updates: batch})
+	}
+	return commands
+}
+
+// commit applies the changes and then the authorized writes at the time of q, often in the same log entry.
+func (r *race) commit(q graph.Question, changes []store.Command, checks []justifiedCheck) {
+	if r.Rand.IntN(2) == 0 {
+		for _, c := range changes {
+			r.Apply(c)
+		}
+		changes = nil
+	}
+	entry := store.Entry{Commands: changes}
+	for _, c := range checks {
+		entry.Commands = append(entry.Commands, r.command(q.Now, c.facts))
+	}
+	r.Entries = append(r.Entries, entry.Append(nil))
+	outcomes := r.Store.Apply(uint64(len(r.Entries)), r.Entries[len(r.Entries)-1])[len(changes):]
+
+	table := r.solve(&q)
+	for i, c := range checks {
+		if _, isKnown := table[c.atom]; !isKnown {
+			// No tuple mentions the object any more.
+			q.Object = c.atom.Object
+			maps.Copy(table, r.solve(&q))
+		}
+		switch want := table[c.atom].Value(); {
+		case outcomes[i].Code == store.OK && want != oracle.Allowed:
+			r.T.Fatalf("seed %d: a write committed although %v is %v for %+v\nfacts: %+v\n%s", r.Seed, c.atom, want, q, c.facts, schema.Print(r.Schema))
+		case outcomes[i].Code == store.OK:
+			r.counts.committed++
+		case want != oracle.Allowed:
+			r.counts.revoked++
+			r.tryOmissions(r.command(q.Now, c.facts))
+		}
+	}
+}
+
+func (r *race) tryOmissions(revoked store.Command) {
+	for name, omit := range omissions {
+		c := revoked
+		omit(&c)
+		if r.Store.Preview(&c).Outcome.Code == store.OK {
+			r.counts.wrong[name]++
+		}
+	}
+}
+
+func raceKinds(seed uint64) random.Kinds {
+	return random.Kinds{Negation: true, Traits: seed%5 != 0, NegativeCycles: seed%7 < 3, Dense: seed%11 < 5}
+}
+
+func TestFacts_AWriteCommitsOnlyIfTheOracleAllowsIt(t *testing.T) {
+	counts := raceCounts{wrong: map[string]int{}}
+	oracletest.ForEachSeed(t, 1000, func(seed uint64) {
+		w := oracletest.NewWorld(t, seed, raceKinds(seed))
+		size := 20 + w.Rand.IntN(150)
+		runRaces(w, w.Write(size), 9, &counts, func() []tuple.Tuple { return random.Tuples(w.Rand, w.Schema, size, true) })
+	})
+	t.Logf("%+v", counts)
+	if want := oracletest.MinCases(5000); min(counts.committed, counts.revoked) < want {
+		t.Errorf("got %+v, want at least %d committed and revoked writes", counts, want)
+	}
+	for name := range omissions {
+		if counts.wrong[name] < oracletest.MinCases(1) {
+			t.Errorf("no write committed wrongly without the %s, so the test would not notice that omission", name)
+		}
+	}
+}
