@@ -1,0 +1,41 @@
+package tuple_test
+
+import (
+	"fmt"
+	"log"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Build tuples from their parts, so that an ID from a request can never change the relation or the subject.
+func Example() {
+	grant := tuple.Tuple{
+		Object:   tuple.Object{Type: "document", ID: "plan"},
+		Relation: "viewer",
+		Subject:  tuple.Subject{Type: "team", ID: "sales", Relation: "member"},
+	}
+	fmt.Println(grant)
+	// Output: document:plan#viewer@team:sales#member
+}
+
+func ExampleParseTuple() {
+	grant, err := tuple.ParseTuple("document:plan#viewer@user:ann")
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(grant.Subject.ID, "is a", grant.Relation, "of", grant.Object)
+	// Output: ann is a viewer of document:plan
+}
+
+func ExampleFilter_Matches() {
+	viewers, err := tuple.ParseFilter("document#viewer")
+	if err != nil {
+		log.Fatal(err)
+	}
+	plan, ann := tuple.Object{Type: "document", ID: "plan"}, tuple.Subject{Type: "user", ID: "ann"}
+	fmt.Println(viewers.Matches(tuple.Tuple{Object: plan, Relation: "viewer", Subject: ann}))
+	fmt.Println(viewers.Matches(tuple.Tuple{Object: plan, Relation: "owner", Subject: ann}))
+	// Output:
+	// true
+	// false
+}
