@@ -37,7 +37,7 @@ func (l *openLog) replicate(ctx context.Context, c store.Command) (store.Outcome
 		out, err := l.attempt(ctx, c)
 		isFull := errors.Is(err, commitlog.ErrStoreFull)
 		if !isFull && !errors.Is(err, commitlog.ErrDiskFull) || c.Kind != store.KindWrite || c.RequestID == "" && !c.OnlyRevokes() {
-			return out, err
+			return out, l.adviseOnDeletion(c, err)
 		}
 		if err := l.readIndex(ctx); err != nil {
 			return store.Outcome{}, err
@@ -52,11 +52,33 @@ func (l *openLog) replicate(ctx context.Context, c store.Command) (store.Outcome
 			// The data that the refusal rests on may have been older.
 			giveUp = time.Now().Add(maxRetryTime)
 		case effect != admission.Removes || !isFull || time.Now().After(giveUp):
-			return out, err
+			return out, l.adviseOnDeletion(c, err)
 		case Sleep(ctx, rand.N(retryPause)) != nil: // at random, so that the same commands do not meet again
 			return out, err
 		}
 	}
+}
+
+// adviseOnDeletion returns err, which is the result of proposing c. If c only deletes tuples and was rejected because the
+// store is full, it replaces the usual advice to delete data by what would make c pass.
+func (l *openLog) adviseOnDeletion(c store.Command, err error) error {
+	full, ok := errors.AsType[*commitlog.StoreFullError](err)
+	if !ok || len(c.Updates) == 0 {
+		return err
+	}
+	bare := c
+	bare.Records = slices.DeleteFunc(slices.Clone(c.Records), func(r store.RecordUpdate) bool { return r.Key == store.MetadataRecord })
+	if bare.AddsData() {
+		return err
+	}
+	advised := *full
+	switch effect, _ := l.effectOf(bare); {
+	case effect == admission.Restricts:
+		advised.Fix = "this deletion will pass if it names only stored tuples and has no metadata or large preconditions, so send it again that way"
+	case len(bare.Records) < len(c.Records):
+		advised.Fix = "this deletion will pass without its metadata, so send it again without metadata"
+	}
+	return &advised
 }
 
 // effectOf returns the effect of c on this node's data. If that is admission.Nothing, it also returns the outcome.

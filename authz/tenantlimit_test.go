@@ -313,3 +313,30 @@ func TestDeleteTenant_ALateAttemptSparesTheNextTenantOfThatName(t *testing.T) {
 		t.Errorf("got the outcome %+v of the late command %+v, want a deletion that leaves the new tenant alone", out, node.last)
 	}
 }
+
+func TestTenantLimit_SaysWhatWouldMakeADeletionPass(t *testing.T) {
+	w := newWorld(t)
+	const grant, ban = "doc:a#viewer@user:ann", "doc:a#banned@user:bob"
+	w.touch(grant, ban)
+	w.setLimit(DefaultTenant, 1<<20)
+	w.fillToLimit("viewer")
+	w.setLimit(DefaultTenant, 64<<10)
+	w.fillToLimit("banned")
+	metadata := fmt.Sprintf(`{"why":"%030000d"}`, 0)
+	write := func(r WriteRequest) error {
+		_, err := w.open().Write(t.Context(), ann, r)
+		return err
+	}
+
+	for _, text := range []string{grant, ban} {
+		deletion := updates(t, Delete, text)
+		err := write(WriteRequest{Updates: deletion, Metadata: metadata})
+		if !hasReason(err, "TENANT_FULL") || !strings.Contains(err.Error(), "will pass without its metadata") {
+			t.Errorf("%s: got %v, want TENANT_FULL with the advice to omit the metadata", text, err)
+		}
+		harness.NoError(t, write(WriteRequest{Updates: deletion}))
+	}
+	if err := write(WriteRequest{Updates: updates(t, Touch, grant), Metadata: metadata}); !strings.Contains(fmt.Sprint(err), "delete data") {
+		t.Errorf("a grant: got %v, want the advice to delete data", err)
+	}
+}
