@@ -49,7 +49,7 @@ func TestConformance_NoAnswerDependsOnAnotherTenant(t *testing.T) {
 	}
 }
 
-// mayDiffer matches the exceptions that SECURITY.md lists: tokens, cursors and IDs that contain revisions, the revisions
+// mayDiffer matches the exceptions that the threat model lists: tokens, cursors and IDs that contain revisions, the revisions
 // themselves, times, and what is random. The size of a store includes a time as text. Whether a field is present must not differ.
 var mayDiffer = regexp.MustCompile(`"(\w*([tT]oken|[cC]ursor|[rR]evision|[tT]ime|At|_at|[iI]ncarnation)\w*` +
 	`|timestamp|registration|plan|data|correlationId)": *"[^"]+"` +

@@ -97,7 +97,7 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 	}
 }
 
-// mayDiffer matches the exceptions that SECURITY.md lists: what contains a revision or a time, and what is random.
+// mayDiffer matches the exceptions that the threat model lists: what contains a revision or a time, and what is random.
 var mayDiffer = regexp.MustCompile(`(?m)\b(\w*(?:token|secret|_key|key_id|event_id|request_id|cluster_id|disk_id|process_id|revision|_at)|seconds):.*$` +
 	`|^ *nanos:.*\n|\b[a-z0-9]{20}\b`)
 
@@ -129,7 +129,7 @@ func observeWorld(t *testing.T, isBusy bool) map[string][]string {
 			"resource": []proto.Message{resource(core.FolderKind, there.folder)},
 		})
 		for _, name := range names {
-			// The names of organizations are unique, which SECURITY.md lists as an exception.
+			// The names of organizations are unique, which the threat model lists as an exception.
 			if removalOrder(name) < 0 && !strings.HasSuffix(name, ".OrganizationService/Update") {
 				_ = calls[name](there.ctx) // Many calls are refused, which belongs to the test.
 			}

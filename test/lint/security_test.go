@@ -7,25 +7,25 @@ import (
 	"testing"
 )
 
-func TestSecurity_EachDefenceNamesTestsThatExist(t *testing.T) {
+func TestSecurity_EachDefenseNamesTestsThatExist(t *testing.T) {
 	tests := testFunctions(t)
 	testName := regexp.MustCompile(`\b(?:Test|Fuzz)[A-Z]\w*`)
-	defences := 0
-	for line := range strings.Lines(read(t, "SECURITY.md")) {
+	defenses := 0
+	for line := range strings.Lines(read(t, "docs/reference/threat-model.md")) {
 		names := testName.FindAllString(line, -1)
-		if strings.HasPrefix(line, "| ") && !strings.HasPrefix(line, "| defence |") {
-			defences++
+		if strings.HasPrefix(line, "| ") && !strings.HasPrefix(line, "| defense |") {
+			defenses++
 			if len(names) == 0 {
-				t.Errorf("SECURITY.md: a defence has no test: %s", line)
+				t.Errorf("threat-model.md: a defense has no test: %s", line)
 			}
 		}
 		for _, name := range names {
 			if !slices.Contains(tests, name) {
-				t.Errorf("SECURITY.md: there is no %s", name)
+				t.Errorf("threat-model.md: there is no %s", name)
 			}
 		}
 	}
-	if defences == 0 {
-		t.Error("SECURITY.md has no defences")
+	if defenses == 0 {
+		t.Error("threat-model.md has no defenses")
 	}
 }
