@@ -7,10 +7,20 @@ permissions:
   contents: read
 jobs:
   test:
+    name: ${{ matrix.target }}
     runs-on: ubuntu-latest
     # .ci/run installs Debian's packages.
     container: golang:1.26-trixie
-    timeout-minutes: 90
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        # Together, these are "make test" and "make ci". A test in test/lint compares this list with the Makefile.
+        target: [test, integration, test-long, bench-once, lint, race]
+    env:
+      GOCACHE: /tmp/go/build
+      GOMODCACHE: /tmp/go/modules
+      GOLANGCI_LINT_CACHE: /tmp/go/lint
     steps:
       - uses: actions/checkout@v5
         with:
@@ -19,4 +29,13 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
-      - run: .ci/run
+      - id: go
+        run: echo "version=$(go env GOVERSION)" >>"$GITHUB_OUTPUT"
+      - uses: actions/cache@v4
+        with:
+          path: /tmp/go
+          key: ${{ steps.go.outputs.version }}-${{ matrix.target }}-${{ hashFiles('**/go.sum') }}
+          restore-keys: ${{ steps.go.outputs.version }}-${{ matrix.target }}-
+      # Some tests build the binary themselves, so a cached result could hide a change.
+      - run: go clean -testcache
+      - run: .ci/run ${{ matrix.target }}

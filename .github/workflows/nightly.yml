@@ -22,6 +22,7 @@ jobs:
           - vulncheck
           - integration ONLY=openfga
           - integration ONLY=sdk-v1
+          - integration ONLY=trial
           - integration ONLY=zed
     steps:
       - uses: actions/checkout@v5
@@ -31,7 +32,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
-      - if: startsWith(matrix.target, 'sim')
+      - if: startsWith(matrix.target, 'sim') || endsWith(matrix.target, 'trial')
         run: apt-get update && apt-get install -y --no-install-recommends haproxy pgbouncer postgresql procps
       - run: make ${{ matrix.target }}
       # The fuzzer saves an input that fails in the package's test data.

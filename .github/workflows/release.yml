@@ -37,6 +37,8 @@ jobs:
             grep -q "/pemba/$module $GITHUB_REF_NAME$" go.mod || { echo "run \"make tidy REQUIRE=$GITHUB_REF_NAME\" before you tag"; exit 1; }
             git tag --points-at HEAD | grep -qxF "$module/$GITHUB_REF_NAME" || { echo "push the tag $module/$GITHUB_REF_NAME first"; exit 1; }
           done
+          make pin-modules
+          git diff --cached --exit-code || { echo "tag the commit that \"make pin-modules\" prepares"; exit 1; }
       - name: Upgrade a cluster of the previous release
         run: |
           previous=$(git tag --list 'v*' --merged HEAD --no-contains HEAD --sort=-creatordate | sed -n 1p)

@@ -177,7 +177,7 @@ var homes = []home{
 	// A sync follows PostgreSQL with this driver.
 	{"github.com/jackc/pgx", []string{"internal/pgconnect", "pglog", "dbsync", "test", "examples"}},
 	{"golang.org/x/mod/semver", []string{"authz"}},
-	{"golang.org/x/mod", nil}, // packs the modules for the test of "go install"
+	{"golang.org/x/mod", nil}, // packs the modules for a release, and reads go.mod in its test
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench", "internal/system/gc", "test"}},
 
 	{"github.com/openfga/go-sdk", nil},

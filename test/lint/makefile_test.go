@@ -58,6 +58,19 @@ func TestMakefile_HasTheTargetsThatTextsName(t *testing.T) {
 	})
 }
 
+func TestWorkflow_HasAJobForEachStepOfCI(t *testing.T) {
+	want := []string{"test"}
+	for _, match := range regexp.MustCompile(`\$\(call timed,([a-z-]+)\)`).FindAllStringSubmatch(read(t, "Makefile"), -1) {
+		want = append(want, match[1])
+	}
+	got := strings.Split(regexp.MustCompile(`target: \[(.*)\]`).FindStringSubmatch(read(t, ".github/workflows/ci.yml"))[1], ", ")
+	slices.Sort(got)
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
+		t.Errorf("ci.yml has the jobs %v, want %v", got, want)
+	}
+}
+
 func TestDependabot_WatchesEveryModuleAndPackage(t *testing.T) {
 	config := read(t, ".github/dependabot.yml")
 	sources(t, func(file string) {

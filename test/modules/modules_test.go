@@ -3,20 +3,14 @@
 package modules
 
 import (
-	"bytes"
-	"io"
-	"io/fs"
 	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"golang.org/x/mod/modfile"
-	"golang.org/x/mod/module"
-	"golang.org/x/mod/zip"
 
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/test/process"
@@ -27,49 +21,45 @@ const (
 	modulePath = "github.com/pemba-authz/pemba"
 )
 
-// A source is a file of the repository, named relative to its module.
-type source struct{ dir, name string }
-
-func (s source) Path() string                 { return s.name }
-func (s source) Lstat() (os.FileInfo, error)  { return os.Lstat(filepath.Join(s.dir, s.name)) }
-func (s source) Open() (io.ReadCloser, error) { return os.Open(filepath.Join(s.dir, s.name)) }
-
-// sourcesOf returns the files below dir, without those that the make targets have written.
-func sourcesOf(t *testing.T, dir string) (files []zip.File) {
-	harness.NoError(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
-		switch {
-		case err != nil:
-			return err
-		case !entry.IsDir():
-			files = append(files, source{dir, name})
-		case slices.Contains([]string{".git", "bin", "dist", "node_modules", "pemba-data", "pemba-cluster"}, entry.Name()):
-			return fs.SkipDir
-		}
-		return nil
-	}))
-	return files
+// A shell runs programs in a directory.
+type shell struct {
+	dir string
+	env []string
 }
 
-// publish writes the four modules into a module proxy in a folder, at the version at which they require each other.
-func publish(t *testing.T) (proxy, version string) {
-	proxy = t.TempDir()
-	for _, required := range readModule(t, root).Require {
-		if required.Mod.Path == modulePath+"/client" {
-			version = required.Mod.Version
+func (s shell) run(t *testing.T, program string, args ...string) string {
+	t.Helper()
+	cmd := exec.Command(program, args...)
+	cmd.Dir = s.dir
+	cmd.Env = append(cmd.Environ(), s.env...)
+	return process.Run(t, cmd)
+}
+
+// newClone commits the files of the working tree to a new repository.
+func newClone(t *testing.T) shell {
+	clone := shell{dir: t.TempDir(), env: []string{"GIT_CONFIG_GLOBAL=" + os.DevNull}}
+	for name := range strings.SplitSeq(shell{dir: root}.run(t, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"), "\x00") {
+		if info, err := os.Lstat(filepath.Join(root, name)); err == nil && info.Mode().IsRegular() {
+			harness.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(clone.dir, name)), 0o755))
+			harness.WriteFile(t, filepath.Join(clone.dir, name), harness.ReadFile(t, filepath.Join(root, name)))
 		}
 	}
-	for _, dir := range []string{".", "client", "proto", "tuple"} {
-		m := module.Version{Path: path.Join(modulePath, dir), Version: version}
-		var archive bytes.Buffer
-		harness.NoError(t, zip.Create(&archive, m, sourcesOf(t, filepath.Join(root, dir))))
-		versions := filepath.Join(proxy, m.Path, "@v")
-		harness.NoError(t, os.MkdirAll(versions, 0o755))
-		harness.WriteFile(t, filepath.Join(versions, "list"), version+"\n")
-		harness.WriteFile(t, filepath.Join(versions, version+".info"), `{"Version": "`+version+`"}`)
-		harness.WriteFile(t, filepath.Join(versions, version+".mod"), harness.ReadFile(t, filepath.Join(root, dir, "go.mod")))
-		harness.WriteFile(t, filepath.Join(versions, version+".zip"), archive.String())
+	// Go copies the root's license into the other modules, which changes their checksums.
+	harness.WriteFile(t, filepath.Join(clone.dir, "LICENSE"), "A license.\n")
+	clone.run(t, "sh", "-ec", `git init -q; git config user.name test; git config user.email test@example.com; git config gc.auto 0
+		git config maintenance.auto false; git add -f .; git commit -qm main`)
+	return clone
+}
+
+// requiredVersion returns the version at which the server's module requires a module.
+func requiredVersion(t *testing.T, module string) string {
+	for _, required := range readModule(t, root).Require {
+		if required.Mod.Path == module {
+			return required.Mod.Version
+		}
 	}
-	return proxy, version
+	t.Fatalf("go.mod does not require %s", module)
+	return ""
 }
 
 func readModule(t *testing.T, dir string) *modfile.File {
@@ -93,19 +83,56 @@ func main() {
 }
 `
 
+func TestModules_WorkInAClone(t *testing.T) {
+	clone := newClone(t)
+	const dependency = "google.golang.org/grpc"
+	for _, dir := range []string{"proto", "client", "."} {
+		clone.run(t, "go", "-C", dir, "get", dependency+"@"+requiredVersion(t, dependency))
+		clone.run(t, "go", "-C", dir, "mod", "tidy")
+	}
+	harness.WriteFile(t, filepath.Join(clone.dir, "tuple/added.go"), "package tuple\nconst Added = 1\n")
+	harness.WriteFile(t, filepath.Join(clone.dir, "store/added.go"), "package store\nimport \""+modulePath+"/tuple\"\nconst _ = tuple.Added\n")
+	clone.buildWithoutWorkspace(t)
+}
+
+// buildWithoutWorkspace resolves the imports of all packages. To save minutes, it compiles only one of them.
+func (s shell) buildWithoutWorkspace(t *testing.T) {
+	for _, dir := range []string{"tuple", "proto", "client", "."} {
+		s.run(t, "env", "GOWORK=off", "go", "-C", dir, "list", "-deps", "./...")
+	}
+	s.run(t, "env", "GOWORK=off", "go", "build", "./store")
+}
+
 func TestModules_WorkAtATag(t *testing.T) {
-	proxy, version := publish(t)
-	setting := func(name string) string { return process.Run(t, exec.Command("go", "env", name)) }
-	// The cache of modules is a new one, so that the machine's cache never holds an unreleased version. The
+	clone, version := newClone(t), requiredVersion(t, modulePath+"/client")
+	clone.run(t, "make", "pin-modules")
+	clone.run(t, "git", "commit", "-qm", "release")
+	for _, prefix := range []string{"tuple/", "proto/", "client/", ""} {
+		clone.run(t, "git", "tag", prefix+version)
+	}
+
+	setting := func(name string) string { return clone.run(t, "go", "env", name) }
+	// The module cache is a new one, so that the machine's cache never holds an unreleased version. The
 	// machine's cache serves as a second proxy.
 	dir := t.TempDir()
-	env := append(os.Environ(), "GOMODCACHE="+t.TempDir(), "GOBIN="+dir, "GOSUMDB=off", "GOFLAGS=-modcacherw "+setting("GOFLAGS"),
-		"GOPROXY=file://"+proxy+",file://"+setting("GOMODCACHE")+"/cache/download,"+setting("GOPROXY"))
-	run := func(t *testing.T, program string, args ...string) string {
-		cmd := exec.Command(program, args...)
-		cmd.Dir, cmd.Env = dir, env
-		return process.Run(t, cmd)
-	}
+	clone.env = append(clone.env, "GOMODCACHE="+t.TempDir(), "GOBIN="+dir, "GOSUMDB=off", "GOFLAGS=-modcacherw "+setting("GOFLAGS"),
+		"GOPROXY=file://"+clone.dir+"/bin/proxy,file://"+setting("GOMODCACHE")+"/cache/download,"+setting("GOPROXY"))
+	run := shell{dir, clone.env}.run
+
+	t.Run("GOWORK=off", clone.buildWithoutWorkspace)
+
+	// The release workflow relies on this to verify a tag.
+	t.Run("pinning again changes nothing", func(t *testing.T) {
+		clone.run(t, "make", "pin-modules")
+		clone.run(t, "git", "diff", "--cached", "--exit-code")
+	})
+
+	// A public proxy gets the modules from git, so go.sum must match what Go packs from the tags.
+	t.Run("checksums match the tags", func(t *testing.T) {
+		clone.run(t, "env", "GOWORK=off", "GOMODCACHE="+t.TempDir(), "GONOPROXY="+modulePath, "GIT_ALLOW_PROTOCOL=file",
+			"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://"+clone.dir+".insteadOf", "GIT_CONFIG_VALUE_0=https://"+modulePath,
+			"go", "mod", "download", modulePath+"/tuple", modulePath+"/proto", modulePath+"/client")
+	})
 
 	t.Run("go install", func(t *testing.T) {
 		run(t, "go", "install", "-ldflags=-s -w", modulePath+"/cmd/pemba@"+version)

@@ -24,8 +24,9 @@ type program struct {
 // environment variables that could make the result differ between machines.
 func (p program) goCommand(args ...string) ([]byte, error) {
 	cmd := exec.Command("go", args...)
-	// Spell out the default values, because an empty variable does not override "go env -w".
-	cmd.Env = append(os.Environ(), "GOOS="+p.os, "GOARCH="+p.arch, "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false",
+	// Spell out the default values, because an empty variable does not override "go env -w". The compiler flags
+	// match those of the Makefile, so that both share the build cache.
+	cmd.Env = append(os.Environ(), "GOOS="+p.os, "GOARCH="+p.arch, "CGO_ENABLED=0", "GOFLAGS=-trimpath -gcflags=all=-dwarf=false -buildvcs=false",
 		"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=auto")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
