@@ -21,7 +21,7 @@ import (
 
 const (
 	// Format is the version of the tables and functions. Every change of a .sql file must raise it.
-	Format = 6
+	Format = 7
 	// minServerVersion is PostgreSQL 14, as server_version_num shows it.
 	minServerVersion = 14_00_00
 

@@ -164,7 +164,9 @@ func (c *content) writeTuples(tenant string) {
 		change("CREATE", "doc:public#banned@user:replaced"))
 	after := c.write(tenant, fmt.Sprintf(`"preconditions": [{"tuplesMatch": {"type": "doc", "id": "memo"}}, {"tuplesAbsent": {"type": "doc", "id": "none"}},
 		{"rowUnchanged": {"object": {"type": "doc", "id": "memo"}, "relation": "viewer", "since": %[1]q}}, {"schemaUnchanged": %[1]q},
-		{"updatesUnchanged": %[1]q}]`, before),
+		{"updatesUnchanged": %[1]q},
+		{"allowed": {"object": {"type": "doc", "id": "memo"}, "permission": "view", "subject": {"type": "user", "id": "expiring"},
+			"contextualTuples": [{"object": {"type": "doc", "id": "memo"}, "relation": "owner", "subject": {"type": "user", "id": "ann"}}]}}]`, before),
 		change("DELETE", "doc:memo#viewer@user:deleted"),
 		change("REPLACE", "doc:public#banned@user:banned"))
 	c.note("consistency token", after)

@@ -61,7 +61,7 @@ func (id Identity) checksum() (string, error) {
 // Format is the format version of the whole data directory, including the log, the
 // snapshots and the audit trail. A node opens only directories of exactly this format. Before you
 // change one of these files, read "Changing a format" in CONTRIBUTING.md.
-const Format = 9
+const Format = 10
 
 // IdentityStore stores a node's identity: node.json, or a replacement for
 // tests. Save must be durable when it returns.
