@@ -59,8 +59,8 @@ type authorizedWrite struct {
 	by      Caller
 	request WriteRequest
 
-	// stableSince holds the revisions at which the first and the latest conflicting attempt were evaluated.
-	stableSince []uint64
+	// choice becomes graph.OldestProof after the first attempt, so that nobody can block the write by adding grants.
+	choice graph.ProofChoice
 	// logTime is the time that the log gave the previous attempt, if the attempt failed because of it, and otherwise 0.
 	// The next attempt is evaluated at that time, so it need not wait for this node's clock to agree.
 	logTime int64
@@ -88,19 +88,22 @@ func (tn *Tenant) writeAuthorized(ctx context.Context, by Caller, r WriteRequest
 	CountChecks(ctx, 1+r.checkCount())
 	w := authorizedWrite{tenant: tn, by: by, request: r}
 	defer w.recordChecks(ctx)
-	for conflicts := 0; ; conflicts++ {
+	for attempt := 1; ; attempt++ {
 		result, err := tn.log.writeValidated(ctx, func() (store.Command, error) { return w.command(ctx) }, 0)
+		w.choice = graph.OldestProof
 		if errors.Is(err, commitlog.ErrTooLarge) {
-			return WriteResult{}, tooManyFacts()
+			err = tooManyFacts()
+		}
+		if attempt == 1 && hasReason(err, apierr.TooLarge) {
+			continue
 		}
 		rejected, ok := errors.AsType[*store.OutcomeError](err)
 		if !ok || rejected.Outcome.Code != store.CodeFactsChanged {
 			return result, err
 		}
 		w.logTime = rejected.Outcome.RejectedTime()
-		w.stableSince = append(w.stableSince[:min(conflicts, 1)], w.evaluator.Revision())
-		if conflicts > 1 {
-			if err := Sleep(ctx, rand.N(min(time.Duration(conflicts)*time.Millisecond, retryPause))); err != nil {
+		if attempt > 2 {
+			if err := Sleep(ctx, rand.N(min(time.Duration(attempt)*time.Millisecond, retryPause))); err != nil {
 				return WriteResult{}, contextError(err)
 			}
 		}
@@ -157,7 +160,7 @@ func (w *authorizedWrite) evaluate(ctx context.Context, v store.View) (store.Fac
 		if p.Kind != CheckAllowed {
 			continue
 		}
-		answer, part, err := ev.justify(ctx, p.Check, w.stableSince)
+		answer, part, err := ev.justify(ctx, p.Check, w.choice)
 		w.results = append(w.results, writeCheckResult{p.Check, BatchResult{answer, err}})
 		switch {
 		case err != nil:
@@ -174,7 +177,7 @@ func (w *authorizedWrite) evaluate(ctx context.Context, v store.View) (store.Fac
 }
 
 // justify answers a check. If it is allowed, justify also returns its facts. Errors have type *Error.
-func (ev *Evaluator) justify(ctx context.Context, c *WriteCheck, stableSince []uint64) (Answer, store.Facts, error) {
+func (ev *Evaluator) justify(ctx context.Context, c *WriteCheck, choice graph.ProofChoice) (Answer, store.Facts, error) {
 	if err := ev.gaps.requireUnaffected(ev.graph, c.Object.Type, c.Permission); err != nil {
 		return Answer{}, store.Facts{}, err
 	}
@@ -184,7 +187,7 @@ func (ev *Evaluator) justify(ctx context.Context, c *WriteCheck, stableSince []u
 	var facts store.Facts
 	answer, err := ev.graph.Check(ctx, ev.view, q)
 	if err == nil && answer.Decision == Allowed {
-		facts, err = ev.graph.Justify(ctx, ev.view, q, stableSince...)
+		facts, err = ev.graph.Justify(ctx, ev.view, q, choice)
 	}
 	switch {
 	case errors.Is(err, graph.ErrTooManyFacts):

@@ -140,6 +140,30 @@ func TestAuthorizedWrite_IsNotStarvedByASecondGrant(t *testing.T) {
 	}
 }
 
+func TestAuthorizedWrite_IsNotBlockedByPreparedGrants(t *testing.T) {
+	const groups = 30
+	w := newSharingWorld(t, "doc:a#parent@doc:b", "doc:b#parent@doc:c", "doc:c#editor@user:ann")
+	for i := range groups {
+		w.edit(fmt.Sprintf("doc:a#editor@group:g%d#member", i), fmt.Sprintf("group:g%d#member@user:ann", i))
+	}
+	proposals, got := w.writeInterleaved(writeIfAnnMay(t, "share"), Options{}, func(attempt int) {
+		w.edit(fmt.Sprintf("-doc:a#editor@group:g%d#member", groups-attempt))
+	})
+	if got != "OK" || proposals != 2 {
+		t.Errorf("while the grants are deleted one by one: got %s after %d proposals, want OK after 2", got, proposals)
+	}
+
+	var bans []string
+	for i := range 1000 {
+		bans = append(bans, fmt.Sprintf("doc:a#banned@group:%0*d#member", tuple.MaxIDLen, i))
+	}
+	w.edit(bans...)
+	proposals, got = w.writeInterleaved(writeIfAnnMay(t, "share"), Options{}, func(int) {})
+	if got != "OK" || proposals != 2 {
+		t.Errorf("with too many facts on the shortest path: got %s after %d proposals, want OK after 2", got, proposals)
+	}
+}
+
 func TestAuthorizedWrite_RetriesUntilItsContextEnds(t *testing.T) {
 	w := newSharingWorld(t, "doc:a#editor@user:ann")
 	ctx, cancel := context.WithCancel(t.Context())

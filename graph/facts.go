@@ -15,17 +15,10 @@ type factCollector struct {
 }
 
 // collectFacts returns the facts on which a proof rests. They are incomplete if the walk ends meanwhile.
-func collectFacts(w *walk, proof input) (store.Facts, error) {
+func collectFacts(w *walk, proof []tupleRead) (store.Facts, error) {
 	c := factCollector{w: w, facts: store.Facts{Since: math.MinInt64, Until: math.MaxInt64}, seen: map[tupleRead]bool{}}
-	visited := map[*gate]bool{}
-	for todo := []input{proof}; len(todo) > 0; {
-		in := todo[len(todo)-1]
-		todo = todo[:len(todo)-1]
-		c.add(in.read)
-		if in.source != nil && !visited[in.source] {
-			visited[in.source] = true
-			todo = append(todo, in.source.support()...)
-		}
+	for _, r := range proof {
+		c.add(r)
 	}
 	c.addConstraints()
 	if c.isOverLimit() {
@@ -38,10 +31,7 @@ func (c *factCollector) isOverLimit() bool { return len(c.facts.Tuples) > store.
 
 // add adds the facts that make a read return the same result again.
 func (c *factCollector) add(r tupleRead) {
-	switch {
-	case r.shape == nil:
-		return
-	case r.isRow:
+	if r.isRow {
 		c.addRow(r)
 		return
 	}

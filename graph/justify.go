@@ -1,6 +1,7 @@
 package graph
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,14 +16,22 @@ var ErrUnjustified = errors.New("no facts show that the check is allowed")
 // ErrTooManyFacts means that a justification needs more than store.MaxFacts facts.
 var ErrTooManyFacts = errors.New("the check depends on too many tuples")
 
+// A ProofChoice says which proof Justify uses if there are several.
+type ProofChoice uint8
+
+const (
+	// FirstProof takes the first proof that a breadth-first search finds.
+	FirstProof ProofChoice = iota
+	// OldestProof takes the proof whose tuples and rows have not been written for the longest time. It needs up to one
+	// further search for each bit of the view's revision.
+	OldestProof
+)
+
 // Justify returns facts about v that imply that q is allowed: with the schema of g, it is allowed in every state
 // and at every time for which they hold. Call it after Check has allowed q. FACTS.md explains how it works.
 //
-// stableSince optionally lists revisions, oldest first. Justify prefers facts about tuples and rows that have not been
-// written after the first one, failing that after the second one, and so on.
-//
 // The error is ErrUnjustified, ErrTooManyFacts, or an error that Check may return.
-func (g *Graph) Justify(ctx context.Context, v store.View, q *Question, stableSince ...uint64) (store.Facts, error) {
+func (g *Graph) Justify(ctx context.Context, v store.View, q *Question, choice ProofChoice) (store.Facts, error) {
 	// Only the slow path keeps the name of a subject that the store does not know.
 	r, err := g.resolve(ctx, v, q)
 	if err != nil {
@@ -30,7 +39,7 @@ func (g *Graph) Justify(ctx context.Context, v store.View, q *Question, stableSi
 	}
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, &r)
-	facts, err := w.justify(atom{r.Program, r.Object}, stableSince)
+	facts, err := w.justify(atom{r.Program, r.Object}, choice)
 	if w.hasEnded() {
 		// An interrupted read may have missed a tuple.
 		facts, err = store.Facts{}, fmt.Errorf("justify: %w", w.err)
@@ -43,17 +52,35 @@ func (g *Graph) Justify(ctx context.Context, v store.View, q *Question, stableSi
 // anyRevision is the value of justifier.stableSince that accepts all tuples.
 const anyRevision = ^uint64(0)
 
-func (w *walk) justify(root atom, stableSince []uint64) (store.Facts, error) {
-	j := justifier{w: w, proven: map[claim]*gate{}}
-	for _, j.stableSince = range append(slices.Clip(stableSince), anyRevision) {
-		if proof, ok := j.prove(j.call(sameCircuit, root.program, root.object)); ok {
-			return collectFacts(w, proof)
+func (w *walk) justify(root atom, choice ProofChoice) (store.Facts, error) {
+	proof, err := w.prove(root, anyRevision)
+	if err != nil {
+		return store.Facts{}, err
+	}
+	if choice == OldestProof {
+		proof = w.oldestProof(root, proof)
+	}
+	return collectFacts(w, proof)
+}
+
+// oldestProof bisects the revisions for the lowest one at which all reads of some proof had their last write.
+func (w *walk) oldestProof(root atom, proof []tupleRead) []tupleRead {
+	var low, high uint64
+	for _, r := range proof {
+		high = max(high, w.lastWrite(r))
+	}
+	// Most checks have no older proof, which the first probe shows.
+	for probe := high - 1; low < high && !w.hasEnded(); probe = low + (high-low)/2 {
+		// Each search has the limits of one check.
+		w.nextDecision(0)
+		w.memory.kept = 0
+		if older, err := w.prove(root, probe); err == nil {
+			proof, high = older, probe
+		} else {
+			low = probe + 1
 		}
 	}
-	if j.limitErr != nil {
-		return store.Facts{}, j.limitErr
-	}
-	return store.Facts{}, ErrUnjustified
+	return proof
 }
 
 // A claim says that a rewrite allows the subjects on an object, or that it denies them. If the value is
@@ -82,20 +109,24 @@ type justifier struct {
 	limitErr error
 }
 
-// prove tries to prove that an input allows the subjects, and returns it with its proof.
+// prove proves that an atom allows the subjects, without tuples and rows that were written after the revision
+// stableSince. It returns the reads on which the proof rests.
 //
 // A claim is never used for its own proof across a negation. So in such a cycle, another claim may fail only because
 // it was tried too early, and prove starts another round as long as that proves something new.
-func (j *justifier) prove(root input) (input, bool) {
-	if root.kind == alwaysOn || root.kind == alwaysOff {
-		return root, root.kind == alwaysOn
+func (w *walk) prove(root atom, stableSince uint64) ([]tupleRead, error) {
+	if w.member(root.program, root.object).truth == allowed {
+		return nil, nil
 	}
+	j := justifier{w: w, stableSince: stableSince, proven: map[claim]*gate{}}
 	for {
 		before := len(j.proven)
 		j.unproven, j.metCycle = map[claim]bool{}, false
-		root.source = j.solve(claim{root.rewrite, root.object, true})
-		if root.source != nil || !j.metCycle || len(j.proven) == before {
-			return root, root.source != nil
+		if top := j.solve(claim{w.g.programs[root.program].body, root.object, true}); top != nil {
+			return top.reads(), nil
+		}
+		if !j.metCycle || len(j.proven) == before {
+			return nil, cmp.Or(j.limitErr, ErrUnjustified)
 		}
 	}
 }

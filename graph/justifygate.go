@@ -69,6 +69,23 @@ func (g *gate) support() []input {
 	return g.inputs[g.deciding : g.deciding+1]
 }
 
+// reads returns the reads in the support of a proven gate and of the gates below it.
+func (g *gate) reads() (reads []tupleRead) {
+	visited := map[*gate]bool{g: true}
+	for todo := []*gate{g}; len(todo) > 0; todo = todo[1:] {
+		for _, in := range todo[0].support() {
+			if in.read.shape != nil {
+				reads = append(reads, in.read)
+			}
+			if in.source != nil && !visited[in.source] {
+				visited[in.source] = true
+				todo = append(todo, in.source)
+			}
+		}
+	}
+	return reads
+}
+
 // passes reports whether a tuple with the value v can turn g on.
 func (g *gate) passes(v value) bool {
 	if g.allows {
@@ -145,21 +162,22 @@ func (j *justifier) call(kind inputKind, program int32, n store.ObjectID) input 
 
 // add appends an input to g. If its data was written too recently, it counts against the claim.
 func (j *justifier) add(g *gate, in input) {
-	if !j.isStable(in.read) {
+	if j.stableSince != anyRevision && j.w.lastWrite(in.read) > j.stableSince {
 		in = constantInput(!g.allows)
 	}
 	g.inputs = append(g.inputs, in)
 	j.w.memory.kept += inputBytes
 }
 
-func (j *justifier) isStable(r tupleRead) bool {
+// lastWrite returns the revision that last wrote the tuple or the row of r, or 0. See store.View.LastWrite.
+func (w *walk) lastWrite(r tupleRead) uint64 {
 	switch {
-	case j.stableSince == anyRevision || r.shape == nil || isLocal(r.object) || isLocal(r.subject):
-		return true
+	case r.shape == nil || isLocal(r.object) || isLocal(r.subject):
+		return 0
 	case r.isRow:
-		return j.w.view.LastRowWrite(r.object, r.shape.id) <= j.stableSince
+		return w.view.LastRowWrite(r.object, r.shape.id)
 	}
-	return j.w.view.LastWrite(r.object, r.shape.id, r.subject) <= j.stableSince
+	return w.view.LastWrite(r.object, r.shape.id, r.subject)
 }
 
 // addSubjects adds an input for each tuple of shape sh that would name one of the subjects. The tuples of other

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/oracle"
+	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
@@ -37,6 +38,7 @@ func omitFacts(kind store.FactKind) func(*store.Command) {
 type raceCounts struct {
 	// committed counts the writes that have committed, and revoked those that had lost their permission.
 	committed, revoked int
+	mostFacts          int
 	// wrong counts, for each omission, the revoked writes that committed with it.
 	wrong map[string]int
 }
@@ -62,20 +64,28 @@ var schemaWrite = store.Command{Kind: store.KindWrite, Tenant: oracletest.Tenant
 func runRaces(w *oracletest.World, rev uint64, rounds int, counts *raceCounts, candidates func() []tuple.Tuple) {
 	r := race{World: w, counts: counts, tuples: w.Tuples[rev], schemaRevision: w.Apply(schemaWrite), candidates: candidates}
 	for i := range rounds {
+		for _, c := range r.change(openHubs(w.Schema)) {
+			w.Apply(c)
+		}
 		q := random.Question(w.Rand, w.Schema)
 		checks := r.justify(q)
 		if len(checks) == 0 {
 			continue
 		}
+		victim := pick(w.Rand, checks)
+		if w.Rand.IntN(2) == 0 {
+			victim = slices.MaxFunc(checks, func(a, b justifiedCheck) int { return len(a.facts.Tuples) - len(b.facts.Tuples) })
+		}
+		counts.mostFacts = max(counts.mostFacts, len(victim.facts.Tuples))
 		var changes []store.Command
 		switch {
 		case i == rounds-1:
 			w.Caveats = harness.Must(oracle.NewWorld(oracletest.Mutant(w.Rand, w.Schema), nil))
 			changes = []store.Command{schemaWrite}
 		case i%2 == 0:
-			changes = r.change(r.aroundFacts(pick(w.Rand, checks).facts))
+			changes = r.change(r.aroundFacts(victim.facts))
 		default:
-			changes = r.change(r.againstFacts(pick(w.Rand, checks).facts))
+			changes = r.change(r.againstFacts(victim.facts))
 		}
 		if w.Rand.IntN(2) == 0 {
 			q.Now = random.Time(w.Rand)
@@ -93,10 +103,13 @@ func (r *race) solve(q *graph.Question) oracle.Table {
 // justify returns allowed checks with their facts. Justify must succeed for exactly the checks that the oracle allows.
 func (r *race) justify(base graph.Question) (checks []justifiedCheck) {
 	table, v := r.solve(&base), oracletest.ViewOf(r.T, r.Store, 0)
-	for _, q := range oracletest.Questions(r.Rand, table, base, 30) {
+	hubs := maps.Clone(table)
+	maps.DeleteFunc(hubs, func(a oracle.Atom, _ oracle.Bounds) bool {
+		return !slices.Contains(random.Objects(a.Object.Type), a.Object)
+	})
+	for _, q := range append(oracletest.Questions(r.Rand, hubs, base, 40), oracletest.Questions(r.Rand, table, base, 10)...) {
 		atom := oracle.Atom{Object: q.Object, Relation: q.Permission}
-		stableSince := []uint64{r.Rand.Uint64N(v.Revision()), v.Revision() - 1}[:r.Rand.IntN(3)]
-		facts, err := r.Graph.Justify(r.T.Context(), v, &q, stableSince...)
+		facts, err := r.Graph.Justify(r.T.Context(), v, &q, pick(r.Rand, []graph.ProofChoice{graph.FirstProof, graph.OldestProof}))
 		switch want := table[atom].Value(); {
 		case want == oracle.Allowed && err == nil:
 			checks = append(checks, justifiedCheck{atom, facts})
@@ -221,24 +234,70 @@ func (r *race) tryOmissions(revoked store.Command) {
 	}
 }
 
+// addNegations adds the permission "open - X" for each relation and permission X. Few allowed checks of a random schema
+// depend on a complex denial, but now every denial leads to one.
+func addNegations(w *oracletest.World, thresholds threshold.Set) {
+	for _, d := range w.Schema.Definitions {
+		for _, r := range d.Relations {
+			negation := &schema.Exclusion{Base: &schema.Ref{Name: "open"}, Minus: &schema.Ref{Name: r.Name}}
+			d.Relations = append(d.Relations, &schema.Relation{Name: "not_" + r.Name, Rewrite: negation})
+		}
+		d.Relations = append(d.Relations, &schema.Relation{Name: "open", Types: []schema.TypeRestriction{{Type: "user", Wildcard: true}}})
+	}
+	w.Schema = parse(w.T, schema.Print(w.Schema))
+	w.SetThresholds(thresholds)
+}
+
+// openHubs gives all users the relation "open" of addNegations on the objects that most tuples use.
+func openHubs(s *schema.Schema) (updates []store.Update) {
+	for _, d := range s.Definitions {
+		for _, o := range random.Objects(d.Name) {
+			t := tuple.Tuple{Object: o, Relation: "open", Subject: tuple.Subject{Type: "user", ID: tuple.Wildcard}}
+			updates = append(updates, store.Update{Op: store.OpTouch, Tuple: t})
+		}
+	}
+	return updates
+}
+
 func raceKinds(seed uint64) random.Kinds {
 	return random.Kinds{Negation: true, Traits: seed%5 != 0, NegativeCycles: seed%7 < 3, Dense: seed%11 < 5}
 }
 
 func TestFacts_AWriteCommitsOnlyIfTheOracleAllowsIt(t *testing.T) {
 	counts := raceCounts{wrong: map[string]int{}}
-	oracletest.ForEachSeed(t, 1000, func(seed uint64) {
+	oracletest.ForEachSeed(t, 200, func(seed uint64) {
 		w := oracletest.NewWorld(t, seed, raceKinds(seed))
-		size := 20 + w.Rand.IntN(150)
+		thresholds := threshold.Default()
+		thresholds.Tuning = random.Tuning(w.Rand)
+		// The oracle knows exactly which negative cycles a check can skip.
+		thresholds.KindBits = threshold.Default().KindBits
+		addNegations(w, thresholds)
+		size := 40 + w.Rand.IntN(300)
 		runRaces(w, w.Write(size), 9, &counts, func() []tuple.Tuple { return random.Tuples(w.Rand, w.Schema, size, true) })
 	})
 	t.Logf("%+v", counts)
-	if want := oracletest.MinCases(5000); min(counts.committed, counts.revoked) < want {
+	if want := oracletest.MinCases(2000); min(counts.committed, counts.revoked) < want {
 		t.Errorf("got %+v, want at least %d committed and revoked writes", counts, want)
 	}
 	for name := range omissions {
 		if counts.wrong[name] < oracletest.MinCases(1) {
 			t.Errorf("no write committed wrongly without the %s, so the test would not notice that omission", name)
 		}
+	}
+}
+
+func TestFacts_AreCompleteOnMediumGraphs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the oracle takes seconds on a medium graph")
+	}
+	counts := raceCounts{wrong: map[string]int{}}
+	oracletest.ForEachSeed(t, 5, func(seed uint64) {
+		w, rev := oracletest.NewMediumWorld(t, seed, raceKinds(seed))
+		addNegations(w, threshold.Default())
+		runRaces(w, rev, 3, &counts, func() []tuple.Tuple { return random.MediumTuples(w.Rand, w.Schema) })
+	})
+	t.Logf("%+v", counts)
+	if counts.committed == 0 || counts.revoked == 0 {
+		t.Errorf("got %+v, want both committed and revoked writes", counts)
 	}
 }
