@@ -130,7 +130,7 @@ func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use
 // tuples, or is before itself for a preview.
 func (s Reviews) findEffects(ctx context.Context, r OffboardRequest, o *Offboarding, before, after *Evaluator) error {
 	request := ReviewRequest{Target: r.Subject, AsSubject: true}
-	q := review.Question{Scope: review.OfSubject, Target: r.Subject, Permissions: reviewedPermissions(before.Schema(), "", "")}
+	q := review.Question{Scope: review.OfSubject, Target: r.Subject, Permissions: reviewedPermissions(before.graph, "", "")}
 	for _, t := range o.Deleted {
 		if err := before.task.yield(ctx); err != nil {
 			return err

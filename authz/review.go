@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
@@ -41,6 +42,9 @@ type ReviewRequest struct {
 	Permission string
 	// BySubject asks for the subjects of one object instead of rows, as a share dialog needs them.
 	BySubject bool
+	// Removable lists the relations whose tuples ReviewSubject.Remaining assumes to be deleted. Empty means all relations.
+	// It requires BySubject.
+	Removable []string
 	// Limit is the number of rows or subjects after which the review is cut short. Zero selects the default.
 	Limit       int
 	Consistency Consistency
@@ -123,12 +127,32 @@ func (ev *Evaluator) reviewQuestion(r *ReviewRequest) (review.Question, error) {
 		return q, &Error{Reason: apierr.InvalidField, Field: "by_subject", Value: "true", Message: "a review by subject needs one object as its target",
 			Fix: "name an object whose type has relations, or omit by_subject"}
 	}
-	q.Permissions = reviewedPermissions(ev.Schema(), objectType, r.Permission)
+	if err := ev.validateRemovable(r); err != nil {
+		return q, err
+	}
+	q.Removable = slices.Compact(slices.Sorted(slices.Values(r.Removable)))
+	q.Permissions = reviewedPermissions(ev.graph, objectType, r.Permission)
 	if r.Permission != "" && len(q.Permissions) == 0 {
 		return q, &Error{Reason: apierr.UnknownRelation, Field: "permission", Value: r.Permission, Fix: "use a name from the schema, or none",
 			Message: fmt.Sprintf("%s has no permission %q to review", cmp.Or(objectType, "the schema"), truncate(r.Permission))}
 	}
 	return q, nil
+}
+
+// validateRemovable returns an error unless r.Removable names only stored relations of the target, which must be valid.
+func (ev *Evaluator) validateRemovable(r *ReviewRequest) error {
+	for i, name := range r.Removable {
+		if !r.BySubject {
+			return &Error{Reason: apierr.InvalidField, Field: "removable_relations", Value: truncate(name),
+				Message: "removable_relations applies only to a review by subject", Fix: "set by_subject, or omit removable_relations"}
+		}
+		if relation := ev.Schema().Definition(r.Target.Type).Relation(name); relation == nil || relation.IsPermission() {
+			return &Error{Reason: apierr.UnknownRelation, Field: fmt.Sprintf("removable_relations[%d]", i), Value: truncate(name),
+				Message: fmt.Sprintf("the type %s has no stored relation %q", r.Target.Type, truncate(name)),
+				Fix:     "name the relations whose tuples your application deletes"}
+		}
+	}
+	return nil
 }
 
 // validateTarget returns an error about field unless target is an object, a wildcard or a userset of the schema.
@@ -157,7 +181,8 @@ func (ev *Evaluator) findUnknown(ctx context.Context, target tuple.Subject) stri
 }
 
 // reviewedPermissions returns the permissions of a review. typ and name restrict them, unless they are empty.
-func reviewedPermissions(s *schema.Schema, typ, name string) []review.Permission {
+func reviewedPermissions(g *graph.Graph, typ, name string) []review.Permission {
+	s := g.Schema()
 	var out []review.Permission
 	lowered := schema.Lower(s)
 	for i, d := range s.Definitions {
@@ -165,6 +190,8 @@ func reviewedPermissions(s *schema.Schema, typ, name string) []review.Permission
 		switch {
 		case typ != "" && d.Name != typ:
 			// The type is not reviewed.
+		case name == "" && typ != "":
+			names = objectReviewNames(g, d)
 		case name == "":
 			names = checkedNames(s, d, lowered.Definitions[i])
 		case d.Relation(name) != nil:
@@ -175,6 +202,65 @@ func reviewedPermissions(s *schema.Schema, typ, name string) []review.Permission
 		}
 	}
 	return out
+}
+
+// objectReviewNames returns the names that a review of objects of type d lists: its actions, and the relations that no
+// action covers. Such a review does not show the other objects to which a private permission passes access on.
+//
+// An action covers the relations that it grants through on the same object. It covers a relation that it subtracts only
+// if that relation grants nothing elsewhere.
+func objectReviewNames(g *graph.Graph, d *schema.Definition) []string {
+	names := actionsOfDefinition(g.Schema(), d)
+	if len(names) == len(d.Relations) {
+		return names
+	}
+	uses := usesOf(d, names)
+	for _, r := range d.Relations {
+		isBan := uses[relationUse{r.Name, true}] && g.Dependencies().Polarity(d.Name, r.Name) == schema.Denies
+		if !r.IsPermission() && !uses[relationUse{r.Name, false}] && !isBan {
+			names = append(names, r.Name)
+		}
+	}
+	return names
+}
+
+// A relationUse says that an expression reads a relation or permission of its own object.
+type relationUse struct {
+	name string
+	// isSubtracted is set if the use is on the right side of an odd number of exclusions.
+	isSubtracted bool
+}
+
+// usesOf returns what the given permissions of d read on their own object, directly or through other permissions.
+func usesOf(d *schema.Definition, permissions []string) map[relationUse]bool {
+	type operand struct {
+		expr         schema.Expr
+		isSubtracted bool
+	}
+	var queue []operand
+	for _, name := range permissions {
+		queue = append(queue, operand{expr: &schema.Ref{Name: name}})
+	}
+	uses := map[relationUse]bool{}
+	for ; len(queue) > 0; queue = queue[1:] {
+		isSubtracted := queue[0].isSubtracted
+		switch e := queue[0].expr.(type) {
+		case *schema.Ref:
+			if use := (relationUse{e.Name, isSubtracted}); !uses[use] {
+				uses[use] = true
+				queue = append(queue, operand{d.Relation(e.Name).Rewrite, isSubtracted})
+			}
+		case *schema.Arrow:
+			uses[relationUse{e.Tupleset, isSubtracted}] = true
+		case *schema.Exclusion:
+			queue = append(queue, operand{e.Base, isSubtracted}, operand{e.Minus, !isSubtracted})
+		default:
+			for _, child := range schema.Children(e) {
+				queue = append(queue, operand{child, isSubtracted})
+			}
+		}
+	}
+	return uses
 }
 
 // checkedNames returns the names that applications are assumed to check on a type: its actions, and the relations that

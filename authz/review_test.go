@@ -94,3 +94,61 @@ definition team {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestReview_OfAnObjectHidesOnlyWhatAPublicPermissionCovers(t *testing.T) {
+	w := newWorld(t)
+	w.schema(`definition user {}
+definition folder {
+	relation parent: folder
+	relation owner: user
+	relation viewer: user
+	relation guest: user
+	relation banned: user
+	permission _owns = owner
+	permission _shared = viewer + guest + parent->_shared
+	permission manage = _owns - (banned + guest)
+	permission peek = parent->_shared
+}
+definition doc {
+	relation folder: folder
+	permission view = folder->_shared
+}`)
+	w.touch("folder:f#owner@user:ann", "folder:f#viewer@user:eve", "folder:f#guest@user:gus", "folder:f#banned@user:rex", "doc:d#folder@folder:f")
+	const folder = "user:ann manage folder:f ann user:eve viewer folder:f ann user:gus guest folder:f ann"
+	for target, want := range map[string]string{"folder:f": folder, "folder:*": folder, "user:eve": "user:eve view doc:d ann ann"} {
+		if got := w.reviewText(t.Context(), target, ReviewRequest{}); got != want {
+			t.Errorf("%s: got %q, want %q", target, got, want)
+		}
+	}
+}
+
+func TestReview_RemainingKeepsTheRelationsThatAreNotRemovable(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@user:rex", "doc:a#banned@user:rex", "doc:a#viewer@group:g#member", "group:g#member@user:rex")
+	for _, test := range []struct {
+		removable string
+		bySubject bool
+		want      string
+	}{
+		{"", true, "1 rows remain"},
+		{"viewer", true, "0 rows remain"},
+		{"viewer", false, "INVALID_FIELD"},
+		{"viewer typo", true, "UNKNOWN_RELATION"},
+		{"view", true, "UNKNOWN_RELATION"},
+	} {
+		request := ReviewRequest{Target: tuple.Subject{Type: "doc", ID: "a"}, Permission: "view", BySubject: test.bySubject}
+		request.Removable = strings.Fields(test.removable)
+		var got string
+		err := w.open().Reviews().Review(t.Context(), request, func(r *Review) error {
+			rex := r.Subjects[len(r.Subjects)-1]
+			got = fmt.Sprint(len(rex.Remaining), " rows remain")
+			return nil
+		})
+		if err != nil {
+			got = reasonOf(t, err)
+		}
+		if got != test.want {
+			t.Errorf("removable %q, by subject %t: got %q, want %q", test.removable, test.bySubject, got, test.want)
+		}
+	}
+}

@@ -34,6 +34,8 @@ type Explanation struct {
 	// that allows it. Otherwise it shows everything that was tried. It has at most about 2,000 steps,
 	// and says where steps are left out.
 	Root *Step
+	// IsPartial is set if a limit has left steps out of Root. A path that Root lacks may then still exist.
+	IsPartial bool
 }
 
 // Explain answers q as Check does and says why.
@@ -67,6 +69,7 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Question) (*Explan
 	}
 	x.isDeep = errors.As(err, new(*LimitError))
 	e.Root = x.run(atom{r.Program, r.Object}, e)
+	e.IsPartial = x.isTruncated || x.isPartial()
 	e.TotalReads = e.Reads + x.reads()
 	x.end()
 	if x.err != nil {

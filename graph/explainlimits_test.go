@@ -64,11 +64,11 @@ func TestExplain_WideRowsAreCut(t *testing.T) {
 	sequential(t)
 	w := wideWorld(t, wide)
 	for _, test := range []struct{ question, has string }{
-		{"doc:a#viewer@user:eve", "more tuples: 69,980 denied"},
+		{"doc:a#viewer@user:eve", "more tuples: all denied"},
 		{"doc:a#viewer@user:ann", "group:g777#member@user:ann"},
 		{"doc:a#guest@user:ann", "conditional    doc:a#guest@group:g777#member[on]\n"},
 		{`doc:a#guest@user:ann {"open":true}`, "doc:a#guest@group:g777#member[on]\n"},
-		{"doc:a#view@user:eve", "more tuples: 69,980 denied"},
+		{"doc:a#view@user:eve", "more tuples: all denied"},
 		{"doc:a#view@user:ann", "doc:p777#viewer@group:g777#member"},
 		{"doc:a#all@user:ann", "more tuples: 69,979 denied, 1 allowed"},
 	} {

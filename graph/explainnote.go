@@ -104,12 +104,18 @@ func (w *walk) shapeCanGrant(sh *shape) bool {
 }
 
 // omittedText returns a note about the tuples that are left out. counts holds their number for each Outcome.
-func omittedText(counts []int) string {
+// Unless hasReadAll is set, the number of denied tuples is unknown.
+func omittedText(counts []int, hasReadAll bool) string {
 	var parts []string
 	for o, n := range counts {
-		if n > 0 {
+		if n > 0 && (hasReadAll || Outcome(o) != OutcomeDenied) {
 			parts = append(parts, fmt.Sprintf("%s %v", numfmt.Thousands(n), Outcome(o)))
 		}
+	}
+	if len(parts) == 0 {
+		parts = []string{"all denied"}
+	} else if !hasReadAll {
+		parts = append(parts, "any others denied")
 	}
 	return "more tuples: " + strings.Join(parts, ", ")
 }

@@ -28,7 +28,8 @@ type edge struct {
 
 // eachDirect yields the tuples of a that are relevant to the subjects: tuples that name a subject, and
 // tuples whose userset could contain one. It includes tuples that do not count, such as expired ones.
-func (x *explainer) eachDirect(a atom, depth int, yield func(f edge)) {
+// read selects among the tuples with usersets.
+func (x *explainer) eachDirect(a atom, depth int, read rowReader, yield func(f edge)) {
 	w := x.w
 	shapes := w.g.programs[a.program].shapes
 	for i := shapes.from; i < shapes.to && x.canContinue(); i++ {
@@ -40,7 +41,7 @@ func (x *explainer) eachDirect(a atom, depth int, yield func(f edge)) {
 		if !w.canGrant(sh.program) {
 			continue
 		}
-		row := x.row(a.object, i)
+		row := read(rowKey{a.object, i}, sh.program)
 		for j := range row {
 			yield(x.follow(&row[j], i, sh.program, x.usersetDepth(sh.program, depth)))
 		}
@@ -88,21 +89,21 @@ func (x *explainer) eachUserset(a atom, shape int32, depth int, yield func(f edg
 		}
 		return
 	}
-	row := x.row(a.object, shape)
+	row := x.possibleTuples(rowKey{a.object, shape}, sh.program)
 	for i := range row {
 		yield(x.edgeOf(&row[i], shape, sh.program, depth))
 	}
 }
 
 // eachArrow yields the tuples that the arrow e follows from a's object. For .all() these are all visible
-// tuples. For other arrows they are the tuples that the schema allows to lead to a subject.
-func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, yield func(f edge)) {
+// tuples. For other arrows they are the tuples that the schema allows to lead to a subject. read selects among them.
+func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, read rowReader, yield func(f edge)) {
 	for _, h := range x.w.g.hopsOf(a.program, e) {
 		leads := h.target >= 0 && x.w.canGrant(h.target)
 		if !leads && !e.All || !x.canContinue() {
 			continue
 		}
-		row := x.row(a.object, h.shape)
+		row := read(rowKey{a.object, h.shape}, h.target)
 		for i := range row {
 			if row[i].isVisible() || !e.All {
 				f := x.follow(&row[i], h.shape, h.target, depth+1)
@@ -190,28 +191,46 @@ func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 	t := &topEdges{}
 	arrow, isArrow := e.(*schema.Arrow)
 	c := chooser{x: x, isMin: isArrow && arrow.All}
-	if isArrow {
-		x.eachArrow(a, arrow, depth, c.add)
-		if c.n == 0 {
-			t.note = "no tuple of " + x.w.object(a.object).String() + "#" + arrow.Tupleset
+	offer := func(read rowReader) {
+		if isArrow {
+			x.eachArrow(a, arrow, depth, read, c.add)
+		} else {
+			x.eachDirect(a, depth, read, c.add)
 		}
+	}
+	if c.isMin {
+		offer(x.allTuples)
 	} else {
-		x.eachDirect(a, depth, c.add)
+		offer(x.firstTuples)
+	}
+	if !c.isMin && c.n > x.w.g.thresholds.MaxShown {
+		// Not all tuples fit, so start over with the most relevant. The tuples that are never offered are denied.
+		c = chooser{x: x, seen: map[tupleKey]bool{}}
+		offer(x.nearTuples)
+		offer(x.possibleTuples)
+		offer(x.firstTuples)
+	}
+	if !isArrow {
 		t.note = x.absentNote(a, &c)
+	} else if c.n == 0 {
+		t.note = "no tuple of " + x.w.object(a.object).String() + "#" + arrow.Tupleset
 	}
 	t.edges, t.rest = c.choose()
 	if !x.canContinue() {
-		t.rest = noteReadLimit
+		// A tuple that has not been read may still exist.
+		t.note, t.rest = "", noteReadLimit
 	}
 	x.tops[part{a, e}] = t
 	return t
 }
 
-// chooser selects the tuples to show in a single pass, without keeping all of them in memory.
+// chooser selects the tuples to show by their values. Among equal values, it prefers those that were added first.
 type chooser struct {
 	x *explainer
 	// isMin is set for .all(), where the lowest value decides instead of the highest.
 	isMin bool
+	// seen holds the tuples that have been added. It is needed only if a tuple may be added twice.
+	seen map[tupleKey]bool
 	// n is the number of tuples seen.
 	n int
 	// best holds up to MaxShown tuples for each truth value.
@@ -224,6 +243,13 @@ type chooser struct {
 }
 
 func (c *chooser) add(f edge) {
+	if c.seen != nil {
+		key := tupleKey{rowKey{shape: f.shape}, f.rowTuple.subject}
+		if c.seen[key] {
+			return
+		}
+		c.seen[key] = true
+	}
 	c.n++
 	if l := f.bounds.high.truth; len(c.best[l]) < c.x.w.g.thresholds.MaxShown {
 		c.best[l] = append(c.best[l], f)
@@ -252,5 +278,5 @@ func (c *chooser) choose() (shown []edge, rest string) {
 	for _, f := range shown {
 		c.counts[c.x.outcome(f.bounds)]--
 	}
-	return shown, omittedText(c.counts[:])
+	return shown, omittedText(c.counts[:], c.isMin)
 }

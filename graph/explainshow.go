@@ -18,14 +18,23 @@ type position struct {
 }
 
 // show builds the steps for root. If they exceed MaxSteps, it starts over with fewer levels, so that it is
-// the steps far from the question that are left out.
+// the steps far from the question that are left out. It first shortens only the side branches.
 func (x *explainer) show(root atom) *Step {
 	var s *Step
-	for _, levels := range []int{math.MaxInt, 64, 32, 16, 12, 8, 6, 5, 4, 3, 2, 1} {
-		x.stepCount, x.levels = 0, levels
+	fits := func(levels, sideLevels int) bool {
+		x.stepCount, x.levels, x.sideLevels, x.isTruncated = 0, levels, sideLevels, false
 		clear(x.shown)
 		s = x.atom(root, position{})
-		if x.stepCount < x.w.g.thresholds.MaxSteps {
+		return x.stepCount < x.w.g.thresholds.MaxSteps
+	}
+	const unlimited = math.MaxInt32
+	for _, sideLevels := range []int{unlimited, 16, 8, 4, 2, 1, 0} {
+		if fits(unlimited, sideLevels) {
+			return s
+		}
+	}
+	for _, levels := range []int{64, 32, 16, 12, 8, 6, 5, 4, 3, 2, 1} {
+		if fits(levels, unlimited) {
 			break
 		}
 	}
@@ -71,6 +80,7 @@ func (x *explainer) atom(a atom, pos position) *Step {
 		// The step has the error of the depth limit, and there is nothing below it to show.
 	case x.isFull(pos):
 		s.Kind, s.Note = StepSkipped, noteFull
+		x.isTruncated = true
 	case p.source.IsHelper():
 		// A helper has no name that another step could refer to, so its arrow takes its place each time.
 		x.explain(s, a, position{depth: pos.depth, level: pos.level + 1})
@@ -114,6 +124,7 @@ func (x *explainer) part(a atom, e schema.Expr, pos position) *Step {
 	// atom stops descending at MaxSteps. This limit also cuts off a single huge expression.
 	if x.stepCount >= 2*x.w.g.thresholds.MaxSteps {
 		s.Kind, s.Note = StepSkipped, noteFull
+		x.isTruncated = true
 		return s
 	}
 	switch e := e.(type) {
@@ -234,13 +245,18 @@ func (x *explainer) tuples(s *Step, a atom, e schema.Expr, pos position) {
 	s.Note = cmp.Or(s.Note, t.note)
 	for i := range t.edges {
 		f := &t.edges[i]
-		child := x.tuple(a, f, pos)
+		below := pos
+		if sideLevel := x.levels - x.sideLevels; sideLevel > pos.level && s.Kind != StepAll && x.isSideBranch(t, f) {
+			below.level = sideLevel
+		}
+		child := x.tuple(a, f, below)
 		s.Children = append(s.Children, child)
 		if len(child.Children) > 0 {
 			x.addGrant(s, child.Children[0], x.definition(f.to), f.depth)
 		}
 	}
 	if t.rest != "" {
+		x.isTruncated = true
 		x.stepCount++
 		s.Children = append(s.Children, &Step{Kind: StepSkipped, Note: t.rest})
 	}

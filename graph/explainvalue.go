@@ -25,6 +25,8 @@ type explainer struct {
 	parts map[part]bounds
 	rows  map[rowKey][]rowTuple
 	tops  map[part]*topEdges
+	// nearMisses holds the near-miss search of each program that has needed one.
+	nearMisses map[int32]*subjectSearch
 
 	// derived holds the results of derive, and the first certain derivation of every expression that it has met.
 	derived map[part]*derivation
@@ -40,6 +42,10 @@ type explainer struct {
 	stepCount int
 	// levels limits how many relations and permissions may enclose a step.
 	levels int
+	// sideLevels limits the levels within a side branch, which isSideBranch defines.
+	sideLevels int
+	// isTruncated is set if the steps omit tuples or levels.
+	isTruncated bool
 	// inProgress holds the atoms that are being explained, and shown those that have been explained.
 	inProgress map[atom]bool
 	shown      map[atom]bool
@@ -106,7 +112,7 @@ func (b bounds) isKnown() bool     { return b.low.truth != aborted && b.high.tru
 func newExplainer(ctx context.Context, g *Graph, v store.View, r *Resolved, subjects []tuple.Subject) *explainer {
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, r)
-	w.reusesMemo = true
+	w.reusesMemo, w.narrowing.isExplaining = true, true
 	w.limits.Reads = min(w.limits.Reads, g.thresholds.MaxExplained)
 	w.schedulePause()
 	return &explainer{
@@ -127,6 +133,7 @@ func newExplainer(ctx context.Context, g *Graph, v store.View, r *Resolved, subj
 }
 
 func (x *explainer) end() {
+	x.w.narrowing.isExplaining = false
 	x.w.end()
 	walks.Put(x.w)
 }
@@ -261,7 +268,7 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 	case *schema.Arrow:
 		out = x.evaluateArrow(a, e, depth)
 	default: // *schema.This or nil
-		x.eachDirect(a, depth, func(f edge) { out = out.or(f.bounds) })
+		x.eachDirect(a, depth, x.possibleTuples, func(f edge) { out = out.or(f.bounds) })
 	}
 	if !x.canContinue() {
 		return exactly(value{truth: aborted})
@@ -274,11 +281,11 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 func (x *explainer) evaluateArrow(a atom, e *schema.Arrow, depth int) bounds {
 	if !e.All {
 		out := exactly(value{truth: denied})
-		x.eachArrow(a, e, depth, func(f edge) { out = out.or(f.bounds) })
+		x.eachArrow(a, e, depth, x.possibleTuples, func(f edge) { out = out.or(f.bounds) })
 		return out
 	}
 	out, hasTuples := exactly(value{truth: allowed}), false
-	x.eachArrow(a, e, depth, func(f edge) {
+	x.eachArrow(a, e, depth, x.allTuples, func(f edge) {
 		out = out.and(f.bounds)
 		hasTuples = true
 	})

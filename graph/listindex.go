@@ -26,6 +26,9 @@ type reverseIndex struct {
 	hasChoices bool
 	// isCyclic is set if one of the programs can depend on its own negation.
 	isCyclic bool
+	// isForNearMisses is set if the index follows all operands of intersections, and has no edges from wildcards, which
+	// are the same for everybody. A search with such an index also follows expired tuples.
+	isForNearMisses bool
 }
 
 // reverseEdge leads to a program, over the tuples of a shape or on the same object.
@@ -79,6 +82,15 @@ func (g *Graph) buildReverseIndex(to goal, choose func(i int32) int32) *reverseI
 		b.add(source{opCall, b.number(p)}, reverseEdge{shape: -1})
 	}
 	b.complete(1)
+	return b.index
+}
+
+// buildNearMissIndex builds the index of a near-miss search for a program.
+func (g *Graph) buildNearMissIndex(program int32) *reverseIndex {
+	b := newReverseIndexBuilder(g, nil)
+	b.index.isForNearMisses = true
+	b.number(program)
+	b.complete(0)
 	return b.index
 }
 
@@ -199,7 +211,9 @@ func (b *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
 		b.add(source{opMember, r.from}, reverseEdge{target: to, shape: -1, guarded: guarded})
 	case opProbe:
 		for s := r.from; s < r.to; s++ {
-			b.add(source{opProbe, g.shapes[s].typ}, reverseEdge{target: to, shape: s, guarded: guarded})
+			if g.shapes[s].form != wildcard || !b.index.isForNearMisses {
+				b.add(source{opProbe, g.shapes[s].typ}, reverseEdge{target: to, shape: s, guarded: guarded})
+			}
 		}
 	case opMembers:
 		for s := r.from; s < r.to; s++ {
@@ -212,7 +226,7 @@ func (b *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
 			b.addRewrite(k, to, guarded)
 		}
 	case opIntersection:
-		if !g.cyclic[i] {
+		if !g.cyclic[i] && !b.index.isForNearMisses {
 			b.index.hasChoices = true
 			b.addRewrite(b.choose(i), to, true)
 			return

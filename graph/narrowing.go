@@ -30,6 +30,8 @@ type narrowing struct {
 	isEager, hasCompleted bool
 	// isOff is set if the walk must do without searches.
 	isOff bool
+	// isExplaining is set in the walk of an explanation. It reuses its memo, but has no cursor, so it may use estimates.
+	isExplaining bool
 	// dropped is the refusal of memory for which the walk has given up its searches.
 	dropped error
 
@@ -211,7 +213,7 @@ func (w *walk) runSearch(s *pacedSearch, credit int) {
 		switch {
 		case s.index == nil:
 			w.beginSearch(s)
-		case s.spent < s.nextChoice || !s.index.hasChoices || w.reusesMemo:
+		case s.spent < s.nextChoice || !s.index.hasChoices || w.reusesMemo && !w.narrowing.isExplaining:
 			// Estimates differ between nodes, so the shared walks of a list make none.
 			s.advance(w)
 		case s.credit < s.spent/2:

@@ -240,7 +240,7 @@ func (s *pathSearch) expandAll(v *vertex, e *schema.Arrow) {
 		return
 	}
 	var operands []*vertex
-	s.eachArrow(v.atom, e, v.depth, func(f edge) {
+	s.eachArrow(v.atom, e, v.depth, s.allTuples, func(f edge) {
 		s.spend(1)
 		operand := &vertex{}
 		s.connectTuple(operand, v.atom, f)
@@ -254,7 +254,7 @@ func (s *pathSearch) expandArrow(v *vertex, e *schema.Arrow) {
 		if h.target < 0 || !s.w.canGrant(h.target) || !s.canContinue() {
 			continue
 		}
-		row := s.row(v.object, h.shape)
+		row := s.possibleTuples(rowKey{v.object, h.shape}, h.target)
 		for i := range row {
 			s.connectTuple(v, v.atom, s.edgeOf(&row[i], h.shape, h.target, v.depth+1))
 		}

@@ -126,7 +126,7 @@ func (s *subjectSearch) advance(w *walk) {
 		s.contextual = s.contextual[1:]
 	case w.step(&s.stored):
 		// A tuple that has not expired yet need not limit the validity of the answer, unless the walk uses it.
-		if f := s.stored.Version(); f.Expires == 0 || f.Expires > w.now || w.isUnexpired(f.Expires) {
+		if f := s.stored.Version(); f.Expires == 0 || f.Expires > w.now || s.index.isForNearMisses || w.isUnexpired(f.Expires) {
 			s.addObject(w, f.Object)
 		}
 	case w.hasEnded():

@@ -82,6 +82,13 @@ func (v View) position(f tuple.Filter, k tuple.Key) uint32 {
 	return ref
 }
 
+// Sequence returns a number that orders the tuples of v from the oldest to the newest, or 0 if v does not show the
+// tuple. The order is the same on every node, but the numbers are not.
+func (v View) Sequence(object ObjectID, shape ShapeID, subject ObjectID) uint32 {
+	ref, _, _ := v.g.find(object, shape, subject, v.limit, v.rev)
+	return ref
+}
+
 // Stored returns the tuple with the given key, which may have expired. The cost does not depend
 // on the number of tuples.
 func (v View) Stored(k tuple.Key) (t tuple.Tuple, ok bool) {

@@ -192,11 +192,15 @@ func protoCaveatUse(c *authz.CaveatUse) *pembav1.ExplainStep_CaveatUse {
 }
 
 func protoReason(e *authz.Explained) *pembav1.Reason {
-	p := &pembav1.Reason{Text: e.Why.String(), MoreAccess: e.Why.HasMore}
+	p := &pembav1.Reason{Text: e.Why.String(), MoreAccess: e.Why.HasMore, Truncated: e.Why.HasMoreMisses}
 	for _, a := range e.Why.Access {
-		var missing []string
+		var missing []*pembav1.Reason_MissingTuple
 		for _, m := range a.Missing {
-			missing = append(missing, strings.Join(m.Alternatives(), " or "))
+			needed := &pembav1.Reason_MissingTuple{Object: tuplepb.Object(m.Object), Relations: m.Relations}
+			if m.Subject.Type != "" {
+				needed.Subject = tuplepb.Subject(m.Subject)
+			}
+			missing = append(missing, needed)
 		}
 		p.Access = append(p.Access, &pembav1.Reason_Access{
 			GrantedBy: protoPaths(e, a.Paths), CancelledBy: protoPaths(e, a.Excluded), Missing: missing, Truncated: a.Truncated,

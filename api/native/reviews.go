@@ -38,7 +38,7 @@ func (s *reviewServer) Review(r *pembav1.ReviewRequest, stream grpc.ServerStream
 	}
 	request := authz.ReviewRequest{
 		Target: subjectOf(r.GetTarget()), AsSubject: r.GetAsSubject(), All: r.GetAll(), Permission: r.GetPermission(),
-		BySubject: r.GetBySubject(), Limit: int(r.GetLimit()), Consistency: consistency,
+		BySubject: r.GetBySubject(), Removable: r.GetRemovableRelations(), Limit: int(r.GetLimit()), Consistency: consistency,
 	}
 	ctx := stream.Context()
 	out := reviewSender{ctx, stream.Send}

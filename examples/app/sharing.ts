@@ -54,7 +54,8 @@ const allOf = (tuples: ReturnType<typeof tuplesFor>) => [...Object.values(tuples
 
 export const sharingRoutes: Routes = {
   async "GET /shares"(request) {
-    const review = await pemba.review({ object: policy.documentSubject(await sharedDocument(request)), bySubject: true, limit: 100 });
+    const object = policy.documentSubject(await sharedDocument(request));
+    const review = await pemba.review({ object, bySubject: true, removableRelations: [...grants.keys()], limit: 100 });
     const entries = review.subjects.map(({ subject, tuples, rows, remaining }) => {
       const grant = tuples.map((i) => review.tuples[i].tuple!).find((t) => grants.has(t.relation));
       return {

@@ -28,11 +28,9 @@ async function checkOf({ user, param }: Request): Promise<Check> {
 
 const either = new Intl.ListFormat("en", { type: "disjunction" });
 
-/** Describes a tuple that is missing. Its text has the form "type:id#relation@subject", and " or " separates alternatives. */
-function describeMissing(text: string): string {
-  const alternatives = text.split(" or ").map((tuple) => tuple.match(/^([^:]+):([^#]+)#([^@]+)/)!);
-  const [, type, id] = alternatives[0];
-  const [name, relations] = [nameOf({ type, id }), alternatives.map((match) => match[3])];
+/** Describes a tuple that is missing. Any one of its relations would be enough. */
+function describeMissing({ object, relations }: wire.ReasonMissingTuple): string {
+  const [type, name] = [object!.type, nameOf(object!)];
   if (type === policy.ROLE_TYPE) return `Your role “${name}” does not include “${relations[0].replace("can_", "")}”.`;
   if (type === policy.PLAN_TYPE) return "Your organization's plan does not include this feature.";
   if (relations.includes(policy.ORGANIZATION_MEMBER_RELATION)) return `You are not a member of ${name}.`;
@@ -56,6 +54,7 @@ export const whyRoutes: Routes = {
     if (error) throw error;
     if (allowed) return ["You can do this now. Reload the page."];
     const sentences = [...new Set(details.reason!.access.flatMap(describe))];
-    return sentences.length > 0 ? sentences : ["Nobody has given you this permission."];
+    if (sentences.length > 0) return sentences;
+    return [details.reason!.truncated ? "You do not have this permission." : "Nobody has given you this permission."];
   },
 };

@@ -112,14 +112,20 @@ func (e *evaluator) pauseScan() error {
 
 // scan yields the stored tuples that match f and have not expired.
 func (e *evaluator) scan(f tuple.Filter, yield func(tuple.Tuple)) {
+	e.scanAfter(f, nil, func(t tuple.Tuple) bool {
+		yield(t)
+		return true
+	})
+}
+
+// scanAfter is like scan, but resumes after a tuple unless after is nil, and stops when yield returns false.
+func (e *evaluator) scanAfter(f tuple.Filter, after *tuple.Key, yield func(tuple.Tuple) bool) {
 	if !e.spend(perScan) {
 		return
 	}
-	err := e.view.Scan(f, nil, e.pauseScan, func(t tuple.Tuple) bool {
-		if !hasExpired(t, e.Now) {
-			yield(t)
-		}
-		return e.spend(1)
+	err := e.view.Scan(f, after, e.pauseScan, func(t tuple.Tuple) bool {
+		wantsMore := hasExpired(t, e.Now) || yield(t)
+		return e.spend(1) && wantsMore
 	})
 	e.err = cmp.Or(e.err, err)
 }

@@ -39,6 +39,9 @@ type Question struct {
 	Time time.Duration
 	// Reads is an approximate limit on the reads of the comparison. Zero means no limit.
 	Reads int
+	// Objects ends the comparison soon after it has found changes on more than this number of objects. It also gives up on
+	// a permission after visiting about as many objects without finding a change. Zero means no limit.
+	Objects int
 	// Examples is the maximum length of each Accesses.Sample. It must be at least 1.
 	Examples int
 
@@ -182,10 +185,10 @@ func (s *Accesses) finish(isComplete bool) {
 // Compare compares the decisions before and after a change, on all objects that tuples name. It checks
 // without a caveat context. A tuple grants nothing under a schema that does not allow it.
 //
-// Running out of q.Time or q.Reads makes the result incomplete, but is not an error. If ctx or the scheduler
+// Running out of q.Time, q.Reads or q.Objects makes the result incomplete, but is not an error. If ctx or the scheduler
 // ends the comparison, Compare returns that error and a result in which only Reads is set.
 func Compare(ctx context.Context, v store.View, q *Question) (*Result, error) {
-	c := &comparison{Question: q, ctx: ctx, view: v, start: time.Now()}
+	c := &comparison{Question: q, ctx: ctx, view: v, start: time.Now(), changed: map[tuple.Object]bool{}}
 	c.model, c.err = newModel(ctx, v, q)
 	if c.err != nil {
 		return &Result{}, c.err
@@ -214,6 +217,8 @@ type comparison struct {
 	model *model
 	start time.Time
 	reads int
+	// changed holds the objects on which a change has been counted, if Question.Objects is set.
+	changed map[tuple.Object]bool
 	// size is the memory that all searches hold, in the units of MaxImpactSize.
 	size int
 	// err is set when all searches must end.

@@ -30,6 +30,8 @@ type search struct {
 	// lastVisit holds, for each category, the last visit that has added an access to it.
 	lastVisit [categoryCount]int
 	random    *rand.Rand
+	// followed counts the tuples that expand has read, and found counts the objects in the result.
+	followed, found int
 }
 
 // These constants identify the categories of a result: Permission.Gained, Lost and Uncertain. They
@@ -52,11 +54,15 @@ func (k atomKey) member() Member { return Member{k.object.Type, k.name} }
 // atom is a relation or permission of one object.
 type atom struct {
 	atomKey
-	// dependents lists the atoms that use this one. It is valid once isExpanded is set.
+	// dependents lists the atoms that use this one. expand adds to it on demand.
 	dependents []*atom
-	// visit is the last search.visit that has reached the atom.
-	visit      int
+	// after is the tuple after which expand resumes, or nil at the start of an edge. nextEdge is the index of that edge.
+	after    *tuple.Key
+	nextEdge int32
+	// isExpanded is set once dependents is complete.
 	isExpanded bool
+	// visit is the last search.visit that has reached the atom.
+	visit int
 	// isCounted says, for each category, whether the atom's object has been counted in it.
 	isCounted [categoryCount]bool
 }
@@ -256,7 +262,7 @@ func (s *search) compareGroups() {
 	for _, isProbing := range []bool{true, false} {
 		for _, g := range s.groups {
 			for _, subject := range g.subjects {
-				if !s.spend(1) {
+				if !s.spend(1) || pending[subject] != nil && s.hasCountedEnough() {
 					return
 				}
 				if pending[subject] == nil {
@@ -289,43 +295,86 @@ func (s *search) compareSubject(subject tuple.Subject, groups ...*group) {
 // use this atom. It visits each atom once, and goes depth first so as to reach the permission early.
 func (s *search) spread(groups []*group, differs func(*atom) bool) {
 	s.visit++
-	var stack [][]*atom
-	for _, g := range slices.Backward(groups) {
-		stack = append(stack, g.atoms)
+	// A frame is a position among the dependents of an atom.
+	type frame struct {
+		of   *atom
+		next int
 	}
-	for len(stack) > 0 && s.spend(1) {
+	var stack []frame
+	for _, g := range slices.Backward(groups) {
+		// An atom without a key has no edges, so it leads only to the group's atoms.
+		stack = append(stack, frame{of: &atom{dependents: g.atoms}})
+	}
+	for len(stack) > 0 && s.spend(1) && !s.hasCountedEnough() {
 		top := &stack[len(stack)-1]
-		if len(*top) == 0 {
+		if top.next == len(top.of.dependents) && !s.expand(top.of) {
 			stack = stack[:len(stack)-1]
 			continue
 		}
-		a := (*top)[0]
-		*top = (*top)[1:]
+		a := top.of.dependents[top.next]
+		top.next++
 		if a.visit != s.visit {
 			a.visit = s.visit
 			if differs(a) {
-				stack = append(stack, s.expand(a))
+				stack = append(stack, frame{of: a})
 			}
 		}
 	}
 }
 
-// expand returns the atoms that use the given atom, on the same object or through stored tuples. It
-// need not follow the changed tuples, because they are starting points anyway.
-func (s *search) expand(a *atom) []*atom {
+// tuplesPerChange is the number of further tuples that a search may follow for each changed object that it finds,
+// because that object may lie several levels below the change.
+const tuplesPerChange = 4
+
+// hasCountedEnough reports whether Question.Objects ends the search, and marks it as incomplete if so. A search that has
+// followed few tuples continues, so that a wide effect on one permission does not hide a narrow effect on another.
+func (s *search) hasCountedEnough() bool {
+	isEnough := len(s.changed) > s.Objects && s.followed > s.Objects/4
+	s.isCut = s.isCut || isEnough
+	return isEnough
+}
+
+// expand adds further atoms that use a to a.dependents, and reports whether there were any. They are on the same object,
+// or use a through stored tuples. It need not follow the changed tuples, because they are starting points anyway.
+func (s *search) expand(a *atom) bool {
 	if a.isExpanded {
-		return a.dependents
+		return false
 	}
-	a.isExpanded = true
-	add := func(o tuple.Object, name string) { a.dependents = s.appendAtom(a.dependents, atomKey{o, name}) }
-	for _, e := range s.dependents[a.member()] {
-		if e.via == "" {
-			add(a.object, e.user.Name)
-			continue
+	edges, known := s.dependents[a.member()], len(a.dependents)
+	for int(a.nextEdge) < len(edges) && len(a.dependents) == known && s.err == nil {
+		if e := &edges[a.nextEdge]; e.via == "" {
+			a.dependents = s.appendAtom(a.dependents, atomKey{a.object, e.user.Name})
+		} else {
+			a.after = s.followBatch(a, e)
 		}
-		s.scan(e.filter(a.atomKey), func(t tuple.Tuple) { add(t.Object, e.user.Name) })
+		if a.after == nil {
+			a.nextEdge++
+		}
 	}
-	return a.dependents
+	a.isExpanded = int(a.nextEdge) == len(edges)
+	return len(a.dependents) > known
+}
+
+// followBatch adds to a.dependents the atoms that the next tuples of e lead to. It returns the tuple after which to
+// resume, or nil if the edge is finished.
+func (s *search) followBatch(a *atom, e *edge) (last *tuple.Key) {
+	// The allowance is tested only when a row turns out to be long, so that short rows still lead to the permission.
+	if a.after != nil && s.Objects > 0 && s.followed > s.Objects+tuplesPerChange*s.found {
+		s.isCut = true
+		return nil
+	}
+	read := 0
+	s.scanAfter(e.filter(a.atomKey), a.after, func(t tuple.Tuple) bool {
+		a.dependents = s.appendAtom(a.dependents, atomKey{t.Object, e.user.Name})
+		read++
+		if read == s.Old.Thresholds().ExpandBatch {
+			key := t.Key()
+			last = &key
+		}
+		return last == nil
+	})
+	s.followed += read
+	return last
 }
 
 // count adds a changed access to the result. It ignores the access if current, the atom at which it
@@ -344,6 +393,10 @@ func (s *search) count(current *atom, a Access) {
 	isNewObject := !current.isCounted[category]
 	isNewSubject := s.lastVisit[category] != s.visit
 	s.out.categories()[category].add(a, isNewObject, isNewSubject, s.Examples, s.random)
+	if isNewObject && s.Objects > 0 {
+		s.found++
+		s.changed[a.Object] = true
+	}
 	current.isCounted[category] = true
 	s.lastVisit[category] = s.visit
 }

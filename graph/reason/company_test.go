@@ -27,11 +27,11 @@ func testRemedies(t *testing.T, c *oracletest.Company) {
 	for question, want := range map[string][]string{
 		"file:f1#read@user:u1": {
 			"add file:f1#banned@user:u1: no other effect",
-			"delete drive:d#active@user:u1: user:u1 could no longer read drive:d, read 39,999 files",
-			"delete team:t1#member@user:u1: user:u1 would lose member and read on 40,001 objects",
+			"delete drive:d#active@user:u1: user:u1 would lose read on more than 1,000 objects",
+			"delete team:t1#member@user:u1: user:u1 would lose member and read on more than 1,000 objects",
 			"delete file:f1#drive@drive:d: 9,995 users could no longer read file:f1",
-			"delete team:all#member@team:t1#member: warning: not all effects are known; it takes away team#member, drive#read, file#read",
-			"delete drive:d#reader@team:all#member: warning: not all effects are known; it takes away drive#read, file#read",
+			"delete team:all#member@team:t1#member: at least 100 subjects would lose member and read on more than 1,000 objects",
+			"delete drive:d#reader@team:all#member: at least 9,997 subjects would lose read on more than 1,000 objects",
 		},
 		"file:menu#read@user:intern": {
 			"add file:menu#viewer@user:intern: no other effect",

@@ -23,6 +23,8 @@ type Effects struct {
 
 	// subjects and objects describe all subjects and objects in Impact, as in "user:ann" and "12 objects".
 	subjects, objects string
+	// exceedsCount is set if counting has stopped at MaxCountedObjects.
+	exceedsCount bool
 	// reach is the number of permissions that the changes can affect according to the schema.
 	reach int
 }
@@ -48,6 +50,7 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 	}
 	subjects, objects := map[tuple.Subject]bool{}, map[tuple.Object]bool{}
 	hasWildcard := false
+	maxObjects := s.graph.Thresholds().MaxCountedObjects
 	var timeLimit time.Duration
 	if !s.end.IsZero() {
 		timeLimit = max(time.Until(s.end), 1)
@@ -55,6 +58,8 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 	result, err := impact.Compare(s.ctx, s.view, &impact.Question{
 		Old: s.graph, New: s.graph, Tuples: changes, Now: q.Now, Limits: q.Limits, Scheduler: q.Scheduler,
 		Time: timeLimit, Reads: max(s.budget, 1), Examples: maxExamples, Relation: asked, Subject: subject,
+		// One of the objects may be that of the question.
+		Objects: maxObjects + 1,
 		Counts: func(a impact.Access) bool {
 			key := tuple.Key{Object: a.Object, Relation: a.Permission, Subject: a.Subject}
 			isObject := a.Object == q.Object
@@ -78,6 +83,15 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 	delete(subjects, subject)
 	delete(objects, q.Object)
 	e.OtherSubjects, e.OtherObjects = len(subjects), len(objects)
+	if !result.IsComplete() && e.OtherObjects > maxObjects {
+		e.exceedsCount = true
+		e.objects = "more than " + numfmt.Thousands(maxObjects) + " objects"
+		if e.OtherSubjects > 1 {
+			e.subjects = "at least " + e.subjects
+		} else if e.OtherSubjects > 0 || !s.allNameSubject(changes...) {
+			e.subjects += " and possibly others"
+		}
+	}
 	if hasWildcard {
 		e.OtherSubjects, e.subjects = impact.Everybody, "everybody"
 	}

@@ -29,13 +29,13 @@ type finder struct {
 	partial []Access
 	// unreached is what the subject lacks for the first intersection on the question's object of which it satisfies no operand.
 	unreached []Missing
-	// isPartial is set if the explanation leaves out tuples.
+	// isPartial is set if a limit may have hidden near misses.
 	isPartial bool
 }
 
 // findMisses returns a finder with the near misses of e, which explains a denial.
 func findMisses(g *graph.Graph, e *graph.Explanation, assumed map[tuple.Key]*graph.Step) *finder {
-	f := &finder{root: e.Root, graph: g, subject: e.Subjects[0], assumed: assumed}
+	f := &finder{root: e.Root, graph: g, subject: e.Subjects[0], assumed: assumed, isPartial: e.IsPartial}
 	if f.subject.Relation == tuple.Plain {
 		f.subject.Relation = ""
 	}
@@ -185,12 +185,6 @@ func (f *finder) find(s *graph.Step, object tuple.Object, above []*graph.Step) {
 
 // findInChild is like find for a step of any outcome.
 func (f *finder) findInChild(c *graph.Step, object tuple.Object, above []*graph.Step) {
-	// A skipped step hides tuples if it is not explained elsewhere, and either stands for omitted
-	// tuples or was evaluated as denied.
-	isOmitted := c.Kind == graph.StepSkipped && f.firstMention(c) == c
-	if isOmitted && (c.Text == "" || c.Outcome == graph.OutcomeDenied) {
-		f.isPartial = true
-	}
 	if c.Outcome == graph.OutcomeDenied {
 		f.find(c, object, above)
 	}
@@ -308,12 +302,14 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 				tuples = append(tuples, graph.Assume(key))
 			}
 		}
+		f.isPartial = f.isPartial || len(tuples) == g.Thresholds().MaxAssumed
 		if len(tuples) == before {
 			return nil
 		}
 		e, err := g.Explain(ctx, v, withOverrides(q, tuples))
 		switch {
 		case err != nil && IsQuestionError(err):
+			f.isPartial = true
 			return nil
 		case err != nil:
 			return err
@@ -323,6 +319,9 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 		}
 		last = findMisses(g, e, assumed)
 		f.excluded, f.partial = last.excluded, last.partial
+		f.isPartial = f.isPartial || last.isPartial
 	}
+	// Another round might have completed a path.
+	f.isPartial = f.isPartial || slices.ContainsFunc(last.ignored, func(s *graph.Step) bool { return !s.Contextual })
 	return nil
 }

@@ -67,7 +67,9 @@ func newTenant(t *testing.T, source string, texts []string) *tenant {
 	for _, text := range texts {
 		tuples = append(tuples, parseTuple(t, text))
 	}
-	tn.view = w.TouchAll(tuples)
+	for batch := range slices.Chunk(tuples, 5000) {
+		tn.view = w.TouchAll(batch)
+	}
 	return tn
 }
 

@@ -26,6 +26,8 @@ type Reason struct {
 	// HasMore is set by FindAllAccess if the subject may have access in further ways. Otherwise, deleting
 	// the tuples on the paths ends the access.
 	HasMore bool
+	// HasMoreMisses is set if the subject is denied, and a limit may have hidden near misses.
+	HasMoreMisses bool
 
 	// Unknown lists the question's object and subjects if they appear in no tuple.
 	Unknown []Unknown
@@ -84,7 +86,7 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Questio
 	if err := misses.assume(ctx, g, v, q); err != nil {
 		return &Reason{Explanation: &graph.Explanation{}}, err
 	}
-	r.Access = misses.nearest()
+	r.Access, r.HasMoreMisses = misses.nearest(), misses.isPartial
 	return r, nil
 }
 

@@ -40,6 +40,7 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 		return nil
 	}
 	s := &search{ctx: ctx, graph: g, view: v, question: q, budget: g.Thresholds().MaxFindReads, tried: map[string]bool{}}
+	s.distances = map[tuple.Object]int{q.Object: 0}
 	var own []graph.Override
 	if r.Decision == graph.Allowed {
 		s.withShare(2, func() { own = s.findOwn() })
@@ -74,7 +75,8 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 // joins a group later.
 //
 // The counts of incomplete effects say only how far the comparison got. So a remedy is narrower than those only if it affects
-// fewer objects than each of them. For all wider remedies, the schema decides: a relation that feeds fewer permissions comes first.
+// fewer objects than each of them. Among all wider remedies, the one nearest to the question's object comes first, so a role in
+// its organization precedes a role on the whole platform. Then the schema decides: a relation that feeds fewer permissions comes first.
 func (s *search) sortByHarm(remedies []Remedy, removesAccess bool) {
 	wide := math.MaxInt
 	for _, m := range remedies {
@@ -89,19 +91,55 @@ func (s *search) sortByHarm(remedies []Remedy, removesAccess bool) {
 		if !m.Impact.IsComplete() && (subjects > 0 || !isOwn) {
 			subjects = math.MaxInt
 		}
+		reach := 0
 		if !m.Impact.IsComplete() || objects >= wide {
 			objects, size = wide, 0
 			if isOwn {
-				size = m.reach
+				reach = m.reach
 			}
 		}
-		changesGroup := 0
+		changesGroup, distance := 0, s.distance(m.Changes)
 		if removesAccess && !isOwn {
-			changesGroup = 1
+			// These keep the order of their path, because a deletion nearer to the subject affects fewer other subjects.
+			changesGroup, distance = 1, 0
 		}
-		return []int{subjects, changesGroup, objects, size, len(m.Changes)}
+		return []int{subjects, changesGroup, objects, size, distance, reach, len(m.Changes)}
 	}
 	slices.SortStableFunc(remedies, func(a, b Remedy) int { return slices.Compare(harm(a), harm(b)) })
+}
+
+// measure records the distances of the objects whose relations and tuples appear below root.
+func (s *search) measure(root *graph.Step) {
+	type visit struct {
+		step     *graph.Step
+		distance int
+	}
+	for queue := []visit{{root, 0}}; len(queue) > 0; queue = queue[1:] {
+		step, distance := queue[0].step, queue[0].distance
+		if step.Kind == graph.StepTuple {
+			distance++
+			object := step.Tuple.Subject.Object()
+			if known, ok := s.distances[object]; !ok || distance < known {
+				s.distances[object] = distance
+			}
+		}
+		for _, child := range step.Children {
+			queue = append(queue, visit{child, distance})
+		}
+	}
+}
+
+// distance returns the distance of the furthest object that the changes name. An object that no explanation has shown
+// counts as furthest.
+func (s *search) distance(changes []graph.Override) (furthest int) {
+	for _, t := range changes {
+		distance, ok := s.distances[t.Object]
+		if !ok {
+			return math.MaxInt
+		}
+		furthest = max(furthest, distance)
+	}
+	return furthest
 }
 
 // findOwn returns deletions that deny an allowed subject, of tuples that name the subject or, where that is not
@@ -171,6 +209,8 @@ type search struct {
 	end time.Time
 	// tried holds the sets of changes that have been checked.
 	tried map[string]bool
+	// distances holds, for each object that an explanation has shown, the fewest tuples between it and the question's object.
+	distances map[tuple.Object]int
 	// err is set when the search has failed. The budget is then 0.
 	err error
 }
@@ -294,6 +334,7 @@ func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 			return nil
 		}
 	}
+	s.measure(e.Root)
 	c := candidates{search: s, finder: &finder{root: e.Root}}
 	if r.Decision != graph.Allowed {
 		c.switchOn(r.Access)

@@ -73,7 +73,7 @@ func (m *Remedy) String() string {
 func (e *Effects) Text() string {
 	const width = lineWidth - len(effectsIndent)
 	text := cmp.Or(e.Impact.Summary(), "no other effect")
-	if len(text) <= width {
+	if len(text) <= width && !e.exceedsCount {
 		return text
 	}
 	var names []string
@@ -92,7 +92,12 @@ func (e *Effects) Text() string {
 		verb = "lose"
 	}
 	before, after := e.subjects+" would "+verb+" ", " on "+e.objects
-	if !e.Impact.IsComplete() {
+	// A comparison that was stopped early may have missed a permission altogether.
+	isUnknown := func(p impact.Permission) bool { return !slices.Contains(names, p.Name) }
+	switch {
+	case e.exceedsCount && slices.ContainsFunc(e.Impact.Permissions, isUnknown):
+		before += "at least "
+	case !e.exceedsCount && !e.Impact.IsComplete():
 		before, after = "warning: not all effects are known; somebody would "+verb+" ", ""
 	}
 	for shown := len(names); shown > 0; shown-- {

@@ -36,6 +36,8 @@ func (r *Reason) String() string {
 	switch {
 	case r.Err != "" || r.Decision != graph.Denied || isReached:
 		// The paths give the reason.
+	case r.HasMoreMisses:
+		out.labelled("incomplete", "the denial is certain, but its cause may be among the tuples that were omitted")
 	case r.Root.Kind == graph.StepSkipped && r.Root.Outcome == graph.OutcomeDenied:
 		out.add("  the schema never gives this to %s", kindOf(r.Subjects[0]))
 	default:

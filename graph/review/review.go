@@ -45,6 +45,8 @@ type Question struct {
 	Permissions []Permission
 	// BySubject asks for Review.Subjects instead of Review.Rows, and MaxRows then limits the subjects. It needs OfObject.
 	BySubject bool
+	// Removable lists the relations whose tuples Subject.Remaining assumes to be deleted. Empty means all relations.
+	Removable []string
 	// MaxRows and Time cut the review short. Both must be positive.
 	MaxRows int
 	Time    time.Duration
@@ -141,8 +143,10 @@ var errFull = errors.New("the review is full")
 // incomplete, but is not an error.
 func Run(ctx context.Context, g *graph.Graph, v store.View, q *Question, lease graph.Lease) (*Review, error) {
 	b := newBuilder(ctx, g, v, q, lease)
-	if err := g.PrepareDependencies(func() error { return b.pause(ctx) }); err != nil {
-		return nil, err
+	if !g.HasDependencies() {
+		if err := g.PrepareDependencies(func() error { return b.pause(ctx) }); err != nil {
+			return nil, err
+		}
 	}
 	limited, cancel := context.WithTimeout(ctx, q.Time)
 	defer cancel()

@@ -20,7 +20,7 @@ type Subject struct {
 	Tuples []uint32
 	// Rows has a row for each permission that is not denied, even if only a wildcard gives it.
 	Rows []Row
-	// Remaining is what Rows would be without Tuples.
+	// Remaining is what Rows would be without those of Tuples that are in Question.Removable.
 	Remaining []Row
 }
 
@@ -106,7 +106,10 @@ func (b *builder) addSubject(ctx context.Context, subject tuple.Subject) (err er
 	for _, r := range b.graph.Schema().Definition(b.Target.Type).Relations {
 		key := tuple.Key{Object: b.Target.Object(), Relation: r.Name, Subject: subject}
 		if t, exists := b.view.Stored(key); exists && b.counts(t) {
-			s.Tuples, hidden = append(s.Tuples, b.indexOf(&t)), append(hidden, graph.Hide(key))
+			s.Tuples = append(s.Tuples, b.indexOf(&t))
+			if len(b.Removable) == 0 || slices.Contains(b.Removable, r.Name) {
+				hidden = append(hidden, graph.Hide(key))
+			}
 		}
 	}
 	if s.Rows, err = b.rowsOf(ctx, subject, nil); err != nil {

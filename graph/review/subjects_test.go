@@ -39,6 +39,11 @@ func TestRun_BySubjectEqualsTheOracleOnRandomWorlds(t *testing.T) {
 		now, object := random.Time(w.Rand), w.Tuples[rev][w.Rand.IntN(len(w.Tuples[rev]))].Object
 		q := review.Question{Scope: review.OfObject, BySubject: true, Target: tuple.Subject{Type: object.Type, ID: object.ID}, Now: now}
 		q.Permissions = slices.DeleteFunc(allPermissions(w), func(p review.Permission) bool { return p.Type != object.Type })
+		for _, relation := range w.Schema.Definition(object.Type).Relations {
+			if !relation.IsPermission() && seed%4 < 2 && w.Rand.IntN(2) == 0 {
+				q.Removable = append(q.Removable, relation.Name)
+			}
+		}
 		r := run(t, w.Graph, oracletest.ViewOf(t, w.Store, rev), q)
 		for _, subject := range allSubjects(w) {
 			entry := entryIn(r, subject)
@@ -58,7 +63,9 @@ func TestRun_BySubjectEqualsTheOracleOnRandomWorlds(t *testing.T) {
 			}
 			compare("rows", entry.Rows, w.Tuples[rev])
 			if entry.Subject == subject {
-				isOwn := func(t tuple.Tuple) bool { return t.Object == object && t.Subject == subject }
+				isOwn := func(t tuple.Tuple) bool {
+					return t.Object == object && t.Subject == subject && (len(q.Removable) == 0 || slices.Contains(q.Removable, t.Relation))
+				}
 				compare("remaining rows", entry.Remaining, slices.DeleteFunc(slices.Clone(w.Tuples[rev]), isOwn))
 				changed += max(len(entry.Rows)-len(entry.Remaining), 0)
 			}

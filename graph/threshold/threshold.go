@@ -87,6 +87,8 @@ type Tuning struct {
 	ReadsPerTurn int
 	// ProbeAbove is the number of atoms above which an impact analysis first checks each subject of a group at only one of them.
 	ProbeAbove int
+	// ExpandBatch is the number of tuples that an impact analysis reads from a row at a time.
+	ExpandBatch int
 	// PeerReadsPerRow limits the reads with which a review looks for subjects that have the same paths.
 	PeerReadsPerRow int
 }
@@ -100,6 +102,10 @@ type Truncation struct {
 	MaxSteps int
 	// MaxShown limits the tuples that an explanation shows for one relation or arrow.
 	MaxShown int
+	// MaxNearMissSearches limits the near-miss searches of an explanation, which select the tuples that a denial shows.
+	MaxNearMissSearches int
+	// MaxNearMissReads limits the reads of each of those searches.
+	MaxNearMissReads int
 	// MaxPathWork limits the work of all searches for single paths in one explanation. The default is enough for MaxExplained
 	// tuples.
 	MaxPathWork int
@@ -130,6 +136,8 @@ type Truncation struct {
 	MaxFindReads int
 	// MaxEffectReads limits the reads for computing the effects of all remedies.
 	MaxEffectReads int
+	// MaxCountedObjects is the number of other objects beyond which the effects of a remedy are no longer counted.
+	MaxCountedObjects int
 	// MaxKeptObjects limits the objects that are examined for access that outlasts one deleted tuple.
 	MaxKeptObjects int
 	// MaxKeptCandidates limits the accesses that are examined for all deleted tuples together.
@@ -179,17 +187,20 @@ func Default() Set {
 
 			ReadsPerTurn:    4096,
 			ProbeAbove:      64,
+			ExpandBatch:     64,
 			PeerReadsPerRow: 20,
 		},
 		Truncation: Truncation{
-			MaxExplained:    500_000,
-			MaxSteps:        2000,
-			MaxShown:        20,
-			MaxPathWork:     4_000_000,
-			MaxGrantWork:    1_000_000,
-			MaxGrantPaths:   16,
-			MaxPathTuples:   1000,
-			MaxGrantsTuples: 2000,
+			MaxExplained:        500_000,
+			MaxSteps:            2000,
+			MaxShown:            20,
+			MaxNearMissSearches: 64,
+			MaxNearMissReads:    10_000,
+			MaxPathWork:         4_000_000,
+			MaxGrantWork:        1_000_000,
+			MaxGrantPaths:       16,
+			MaxPathTuples:       1000,
+			MaxGrantsTuples:     2000,
 
 			MaxRounds:         3,
 			MaxAssumed:        100,
@@ -200,6 +211,7 @@ func Default() Set {
 			MaxOwnTuples:      100,
 			MaxFindReads:      600_000,
 			MaxEffectReads:    6_000_000,
+			MaxCountedObjects: 1000,
 			MaxKeptObjects:    20,
 			MaxKeptCandidates: 300,
 

@@ -46,6 +46,7 @@ func Tuning(r *rand.Rand) threshold.Tuning {
 
 	draw(&t.ReadsPerTurn, 1, 100)
 	draw(&t.ProbeAbove, 0, 2)
+	draw(&t.ExpandBatch, 1, 3)
 	draw(&t.PeerReadsPerRow, 0, 10)
 	return t
 }
@@ -58,6 +59,8 @@ func Truncation(r *rand.Rand) threshold.Truncation {
 	draw(&t.MaxExplained, 1, 300)
 	draw(&t.MaxSteps, 2, 80)
 	draw(&t.MaxShown, 1, 3)
+	draw(&t.MaxNearMissSearches, 0, 3)
+	draw(&t.MaxNearMissReads, 0, 20)
 	draw(&t.MaxPathWork, 1, 300)
 	draw(&t.MaxGrantWork, 1, 600)
 	draw(&t.MaxGrantPaths, 1, 3)
@@ -73,6 +76,7 @@ func Truncation(r *rand.Rand) threshold.Truncation {
 	draw(&t.MaxOwnTuples, 1, 3)
 	draw(&t.MaxFindReads, 1, 2000)
 	draw(&t.MaxEffectReads, 1, 2000)
+	draw(&t.MaxCountedObjects, 0, 3)
 	draw(&t.MaxKeptObjects, 1, 3)
 	draw(&t.MaxKeptCandidates, 1, 10)
 

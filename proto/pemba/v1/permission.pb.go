@@ -2196,6 +2196,7 @@ type Remedy struct {
 	// themselves. Permissions that are known not to change are omitted.
 	Impact []*PermissionImpact `protobuf:"bytes,7,rep,name=impact,proto3" json:"impact,omitempty"`
 	// True if all effects are known. Only then does an empty impact mean "no other effect".
+	// Counting stops at about 1,000 objects.
 	Complete bool `protobuf:"varint,8,opt,name=complete,proto3" json:"complete,omitempty"`
 	// Number of subjects in the impact, apart from that of the check. A wildcard counts as
 	// 2147483647. It is a lower bound unless complete is true.
@@ -2519,13 +2520,17 @@ type Reason struct {
 	//
 	// If the decision is denied, they are up to three near misses, the nearest first: access that an
 	// exclusion cancels, that depends on an expired tuple or a false caveat, or that lacks a side of
-	// an intersection. If none has granted_by, no path leads from the subject to the object.
+	// an intersection. If none has granted_by and truncated is false, no path leads from the subject
+	// to the object.
 	Access []*Reason_Access `protobuf:"bytes,2,rep,name=access,proto3" json:"access,omitempty"`
 	// True if a subject that is not denied may have access in further ways. Otherwise, deleting the
 	// tuples in granted_by ends the access.
 	MoreAccess bool `protobuf:"varint,3,opt,name=more_access,json=moreAccess,proto3" json:"more_access,omitempty"`
 	// The object and the subject of the check, if they appear in no tuple.
-	Unknown       []*Reason_Unknown `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	Unknown []*Reason_Unknown `protobuf:"bytes,4,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	// True if the subject is denied and the explanation omits tuples, so access may lack a near miss.
+	// The decision is still certain.
+	Truncated     bool `protobuf:"varint,5,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2586,6 +2591,13 @@ func (x *Reason) GetUnknown() []*Reason_Unknown {
 		return x.Unknown
 	}
 	return nil
+}
+
+func (x *Reason) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
 }
 
 // ExplainStep is one step of an explanation.
@@ -3348,9 +3360,8 @@ type Reason_Access struct {
 	GrantedBy []*Reason_Path `protobuf:"bytes,1,rep,name=granted_by,json=grantedBy,proto3" json:"granted_by,omitempty"`
 	// Paths that put the subject on the subtracted side of an exclusion.
 	CancelledBy []*Reason_Path `protobuf:"bytes,2,rep,name=cancelled_by,json=cancelledBy,proto3" json:"cancelled_by,omitempty"`
-	// The tuples that the subject needs in addition, such as "role:reviewer#can_edit@user:*". Alternatives
-	// on one object are joined by " or ". Where no subject can be named, there is only object#relation.
-	Missing []string `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
+	// The tuples that the subject needs in addition, up to five.
+	Missing []*Reason_MissingTuple `protobuf:"bytes,3,rep,name=missing,proto3" json:"missing,omitempty"`
 	// True if some paths are omitted or incomplete.
 	Truncated bool `protobuf:"varint,4,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	// True if this way depends on a caveat whose context is missing.
@@ -3403,7 +3414,7 @@ func (x *Reason_Access) GetCancelledBy() []*Reason_Path {
 	return nil
 }
 
-func (x *Reason_Access) GetMissing() []string {
+func (x *Reason_Access) GetMissing() []*Reason_MissingTuple {
 	if x != nil {
 		return x.Missing
 	}
@@ -3424,6 +3435,72 @@ func (x *Reason_Access) GetConditional() bool {
 	return false
 }
 
+// MissingTuple describes a tuple that a subject lacks, such as role:reviewer#can_edit@user:*.
+type Reason_MissingTuple struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The object that needs the tuple.
+	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// One or more alternatives: a tuple in any of these relations is enough. In a truncated
+	// explanation, this may be a permission that the subject lacks.
+	Relations []string `protobuf:"bytes,2,rep,name=relations,proto3" json:"relations,omitempty"`
+	// The subject of the check, or the wildcard of its type. It is absent if neither can be named,
+	// for example if a document needs a parent folder.
+	Subject       *Subject `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reason_MissingTuple) Reset() {
+	*x = Reason_MissingTuple{}
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reason_MissingTuple) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reason_MissingTuple) ProtoMessage() {}
+
+func (x *Reason_MissingTuple) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reason_MissingTuple.ProtoReflect.Descriptor instead.
+func (*Reason_MissingTuple) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 2}
+}
+
+func (x *Reason_MissingTuple) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *Reason_MissingTuple) GetRelations() []string {
+	if x != nil {
+		return x.Relations
+	}
+	return nil
+}
+
+func (x *Reason_MissingTuple) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
 // Path is a chain of tuples.
 type Reason_Path struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3437,7 +3514,7 @@ type Reason_Path struct {
 
 func (x *Reason_Path) Reset() {
 	*x = Reason_Path{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3449,7 +3526,7 @@ func (x *Reason_Path) String() string {
 func (*Reason_Path) ProtoMessage() {}
 
 func (x *Reason_Path) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3462,7 +3539,7 @@ func (x *Reason_Path) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Path.ProtoReflect.Descriptor instead.
 func (*Reason_Path) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 2}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 3}
 }
 
 func (x *Reason_Path) GetTuples() []*Reason_PathTuple {
@@ -3492,7 +3569,7 @@ type Reason_PathTuple struct {
 
 func (x *Reason_PathTuple) Reset() {
 	*x = Reason_PathTuple{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[33]
+	mi := &file_pemba_v1_permission_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3504,7 +3581,7 @@ func (x *Reason_PathTuple) String() string {
 func (*Reason_PathTuple) ProtoMessage() {}
 
 func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[33]
+	mi := &file_pemba_v1_permission_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3517,7 +3594,7 @@ func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_PathTuple.ProtoReflect.Descriptor instead.
 func (*Reason_PathTuple) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 3}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 4}
 }
 
 func (x *Reason_PathTuple) GetTuple() *Tuple {
@@ -3574,7 +3651,7 @@ type Reason_Written struct {
 
 func (x *Reason_Written) Reset() {
 	*x = Reason_Written{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[34]
+	mi := &file_pemba_v1_permission_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3586,7 +3663,7 @@ func (x *Reason_Written) String() string {
 func (*Reason_Written) ProtoMessage() {}
 
 func (x *Reason_Written) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[34]
+	mi := &file_pemba_v1_permission_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3599,7 +3676,7 @@ func (x *Reason_Written) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Written.ProtoReflect.Descriptor instead.
 func (*Reason_Written) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 4}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 5}
 }
 
 func (x *Reason_Written) GetTime() *timestamppb.Timestamp {
@@ -3658,7 +3735,7 @@ type ExplainStep_CaveatUse struct {
 
 func (x *ExplainStep_CaveatUse) Reset() {
 	*x = ExplainStep_CaveatUse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[35]
+	mi := &file_pemba_v1_permission_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3670,7 +3747,7 @@ func (x *ExplainStep_CaveatUse) String() string {
 func (*ExplainStep_CaveatUse) ProtoMessage() {}
 
 func (x *ExplainStep_CaveatUse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[35]
+	mi := &file_pemba_v1_permission_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3939,24 +4016,29 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
 	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12*\n" +
 	"\x06before\x18\x03 \x01(\x0e2\x12.pemba.v1.DecisionR\x06before\x12(\n" +
-	"\x05after\x18\x04 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\"\x99\a\n" +
+	"\x05after\x18\x04 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\"\xdc\b\n" +
 	"\x06Reason\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12/\n" +
 	"\x06access\x18\x02 \x03(\v2\x17.pemba.v1.Reason.AccessR\x06access\x12\x1f\n" +
 	"\vmore_access\x18\x03 \x01(\bR\n" +
 	"moreAccess\x122\n" +
-	"\aunknown\x18\x04 \x03(\v2\x18.pemba.v1.Reason.UnknownR\aunknown\x1aR\n" +
+	"\aunknown\x18\x04 \x03(\v2\x18.pemba.v1.Reason.UnknownR\aunknown\x12\x1c\n" +
+	"\ttruncated\x18\x05 \x01(\bR\ttruncated\x1aR\n" +
 	"\aUnknown\x12(\n" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1d\n" +
 	"\n" +
-	"similar_id\x18\x02 \x01(\tR\tsimilarId\x1a\xd2\x01\n" +
+	"similar_id\x18\x02 \x01(\tR\tsimilarId\x1a\xf1\x01\n" +
 	"\x06Access\x124\n" +
 	"\n" +
 	"granted_by\x18\x01 \x03(\v2\x15.pemba.v1.Reason.PathR\tgrantedBy\x128\n" +
-	"\fcancelled_by\x18\x02 \x03(\v2\x15.pemba.v1.Reason.PathR\vcancelledBy\x12\x18\n" +
-	"\amissing\x18\x03 \x03(\tR\amissing\x12\x1c\n" +
+	"\fcancelled_by\x18\x02 \x03(\v2\x15.pemba.v1.Reason.PathR\vcancelledBy\x127\n" +
+	"\amissing\x18\x03 \x03(\v2\x1d.pemba.v1.Reason.MissingTupleR\amissing\x12\x1c\n" +
 	"\ttruncated\x18\x04 \x01(\bR\ttruncated\x12 \n" +
-	"\vconditional\x18\x05 \x01(\bR\vconditional\x1a:\n" +
+	"\vconditional\x18\x05 \x01(\bR\vconditional\x1a\x83\x01\n" +
+	"\fMissingTuple\x12(\n" +
+	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1c\n" +
+	"\trelations\x18\x02 \x03(\tR\trelations\x12+\n" +
+	"\asubject\x18\x03 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x1a:\n" +
 	"\x04Path\x122\n" +
 	"\x06tuples\x18\x01 \x03(\v2\x1a.pemba.v1.Reason.PathTupleR\x06tuples\x1a\xd9\x01\n" +
 	"\tPathTuple\x12%\n" +
@@ -4096,7 +4178,7 @@ func file_pemba_v1_permission_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_permission_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_pemba_v1_permission_proto_goTypes = []any{
 	(Decision)(0),                   // 0: pemba.v1.Decision
 	(ExpandNode_Kind)(0),            // 1: pemba.v1.ExpandNode.Kind
@@ -4135,137 +4217,141 @@ var file_pemba_v1_permission_proto_goTypes = []any{
 	(*BatchCheckResult)(nil),        // 34: pemba.v1.BatchCheckResult
 	(*Reason_Unknown)(nil),          // 35: pemba.v1.Reason.Unknown
 	(*Reason_Access)(nil),           // 36: pemba.v1.Reason.Access
-	(*Reason_Path)(nil),             // 37: pemba.v1.Reason.Path
-	(*Reason_PathTuple)(nil),        // 38: pemba.v1.Reason.PathTuple
-	(*Reason_Written)(nil),          // 39: pemba.v1.Reason.Written
-	(*ExplainStep_CaveatUse)(nil),   // 40: pemba.v1.ExplainStep.CaveatUse
-	(*Error)(nil),                   // 41: pemba.v1.Error
-	(*Subject)(nil),                 // 42: pemba.v1.Subject
-	(*Tuple)(nil),                   // 43: pemba.v1.Tuple
-	(*Consistency)(nil),             // 44: pemba.v1.Consistency
-	(*timestamppb.Timestamp)(nil),   // 45: google.protobuf.Timestamp
-	(*Object)(nil),                  // 46: pemba.v1.Object
-	(*AuditCheck)(nil),              // 47: pemba.v1.AuditCheck
+	(*Reason_MissingTuple)(nil),     // 37: pemba.v1.Reason.MissingTuple
+	(*Reason_Path)(nil),             // 38: pemba.v1.Reason.Path
+	(*Reason_PathTuple)(nil),        // 39: pemba.v1.Reason.PathTuple
+	(*Reason_Written)(nil),          // 40: pemba.v1.Reason.Written
+	(*ExplainStep_CaveatUse)(nil),   // 41: pemba.v1.ExplainStep.CaveatUse
+	(*Error)(nil),                   // 42: pemba.v1.Error
+	(*Subject)(nil),                 // 43: pemba.v1.Subject
+	(*Tuple)(nil),                   // 44: pemba.v1.Tuple
+	(*Consistency)(nil),             // 45: pemba.v1.Consistency
+	(*timestamppb.Timestamp)(nil),   // 46: google.protobuf.Timestamp
+	(*Object)(nil),                  // 47: pemba.v1.Object
+	(*AuditCheck)(nil),              // 48: pemba.v1.AuditCheck
 }
 var file_pemba_v1_permission_proto_depIdxs = []int32{
 	29,  // 0: pemba.v1.StreamCheckRequest.check:type_name -> pemba.v1.CheckRequest
 	31,  // 1: pemba.v1.StreamCheckRequest.batch:type_name -> pemba.v1.BatchCheckRequest
 	30,  // 2: pemba.v1.StreamCheckResponse.check:type_name -> pemba.v1.CheckResponse
 	33,  // 3: pemba.v1.StreamCheckResponse.batch:type_name -> pemba.v1.BatchCheckResponse
-	41,  // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
-	42,  // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
-	43,  // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	42,  // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
+	43,  // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
+	44,  // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
 	10,  // 8: pemba.v1.ListObjectsResponse.objects:type_name -> pemba.v1.ListedObject
-	45,  // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	9,   // 10: pemba.v1.ListObjectsResponse.candidates:type_name -> pemba.v1.Candidate
-	42,  // 11: pemba.v1.Candidate.subject:type_name -> pemba.v1.Subject
+	43,  // 11: pemba.v1.Candidate.subject:type_name -> pemba.v1.Subject
 	0,   // 12: pemba.v1.ListedObject.decision:type_name -> pemba.v1.Decision
-	41,  // 13: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
-	46,  // 14: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
-	43,  // 15: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 16: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	42,  // 13: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
+	47,  // 14: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
+	44,  // 15: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 16: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
 	13,  // 17: pemba.v1.ListSubjectsResponse.subjects:type_name -> pemba.v1.ListedSubject
-	45,  // 18: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 18: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	0,   // 19: pemba.v1.ListedSubject.decision:type_name -> pemba.v1.Decision
-	41,  // 20: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
-	46,  // 21: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
-	42,  // 22: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
-	43,  // 23: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 24: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
+	42,  // 20: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
+	47,  // 21: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
+	43,  // 22: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
+	44,  // 23: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 24: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
 	16,  // 25: pemba.v1.ListPermissionsResponse.permissions:type_name -> pemba.v1.ListedPermission
-	45,  // 26: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 26: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	0,   // 27: pemba.v1.ListedPermission.decision:type_name -> pemba.v1.Decision
-	41,  // 28: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
-	46,  // 29: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
-	43,  // 30: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 31: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
+	42,  // 28: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
+	47,  // 29: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
+	44,  // 30: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 31: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
 	19,  // 32: pemba.v1.ExpandResponse.tree:type_name -> pemba.v1.ExpandNode
 	28,  // 33: pemba.v1.ExpandResponse.work:type_name -> pemba.v1.Work
-	45,  // 34: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 34: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
 	1,   // 35: pemba.v1.ExpandNode.kind:type_name -> pemba.v1.ExpandNode.Kind
-	46,  // 36: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
-	43,  // 37: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
+	47,  // 36: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
+	44,  // 37: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
 	2,   // 38: pemba.v1.ExpandNode.caveat:type_name -> pemba.v1.ExpandNode.CaveatState
 	19,  // 39: pemba.v1.ExpandNode.children:type_name -> pemba.v1.ExpandNode
 	29,  // 40: pemba.v1.ExplainRequest.check:type_name -> pemba.v1.CheckRequest
-	45,  // 41: pemba.v1.ExplainRequest.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 41: pemba.v1.ExplainRequest.decision_time:type_name -> google.protobuf.Timestamp
 	30,  // 42: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
 	27,  // 43: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
-	45,  // 44: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
-	45,  // 45: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
-	41,  // 46: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
+	46,  // 44: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
+	46,  // 45: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
+	42,  // 46: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
 	26,  // 47: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
 	23,  // 48: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
 	22,  // 49: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
-	45,  // 50: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
-	43,  // 51: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
-	43,  // 52: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
-	43,  // 53: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
+	46,  // 50: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
+	44,  // 51: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
+	44,  // 52: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
+	44,  // 53: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
 	24,  // 54: pemba.v1.Remedy.impact:type_name -> pemba.v1.PermissionImpact
 	25,  // 55: pemba.v1.PermissionImpact.gained:type_name -> pemba.v1.AccessChange
 	25,  // 56: pemba.v1.PermissionImpact.lost:type_name -> pemba.v1.AccessChange
 	25,  // 57: pemba.v1.PermissionImpact.uncertain:type_name -> pemba.v1.AccessChange
-	46,  // 58: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
-	42,  // 59: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
+	47,  // 58: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
+	43,  // 59: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
 	0,   // 60: pemba.v1.AccessChange.before:type_name -> pemba.v1.Decision
 	0,   // 61: pemba.v1.AccessChange.after:type_name -> pemba.v1.Decision
 	36,  // 62: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
 	35,  // 63: pemba.v1.Reason.unknown:type_name -> pemba.v1.Reason.Unknown
 	3,   // 64: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
 	4,   // 65: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	46,  // 66: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
-	43,  // 67: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
-	40,  // 68: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	47,  // 66: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
+	44,  // 67: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
+	41,  // 68: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
 	27,  // 69: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
-	46,  // 70: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
-	42,  // 71: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
-	43,  // 72: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 73: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
+	47,  // 70: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
+	43,  // 71: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
+	44,  // 72: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 73: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
 	0,   // 74: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
 	28,  // 75: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
-	45,  // 76: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 76: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
 	32,  // 77: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
-	43,  // 78: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 79: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
-	46,  // 80: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
-	42,  // 81: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
+	44,  // 78: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 79: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
+	47,  // 80: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
+	43,  // 81: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
 	34,  // 82: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
-	45,  // 83: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 83: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
 	0,   // 84: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
 	28,  // 85: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
-	41,  // 86: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
-	46,  // 87: pemba.v1.Reason.Unknown.object:type_name -> pemba.v1.Object
-	37,  // 88: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
-	37,  // 89: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
-	38,  // 90: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
-	43,  // 91: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
-	40,  // 92: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	39,  // 93: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
-	45,  // 94: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
-	47,  // 95: pemba.v1.Reason.Written.checks:type_name -> pemba.v1.AuditCheck
-	4,   // 96: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	29,  // 97: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
-	31,  // 98: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
-	5,   // 99: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
-	7,   // 100: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
-	11,  // 101: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
-	14,  // 102: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
-	17,  // 103: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
-	20,  // 104: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
-	30,  // 105: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
-	33,  // 106: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
-	6,   // 107: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
-	8,   // 108: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
-	12,  // 109: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
-	15,  // 110: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
-	18,  // 111: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
-	21,  // 112: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
-	105, // [105:113] is the sub-list for method output_type
-	97,  // [97:105] is the sub-list for method input_type
-	97,  // [97:97] is the sub-list for extension type_name
-	97,  // [97:97] is the sub-list for extension extendee
-	0,   // [0:97] is the sub-list for field type_name
+	42,  // 86: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
+	47,  // 87: pemba.v1.Reason.Unknown.object:type_name -> pemba.v1.Object
+	38,  // 88: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
+	38,  // 89: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
+	37,  // 90: pemba.v1.Reason.Access.missing:type_name -> pemba.v1.Reason.MissingTuple
+	47,  // 91: pemba.v1.Reason.MissingTuple.object:type_name -> pemba.v1.Object
+	43,  // 92: pemba.v1.Reason.MissingTuple.subject:type_name -> pemba.v1.Subject
+	39,  // 93: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
+	44,  // 94: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
+	41,  // 95: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	40,  // 96: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
+	46,  // 97: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
+	48,  // 98: pemba.v1.Reason.Written.checks:type_name -> pemba.v1.AuditCheck
+	4,   // 99: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	29,  // 100: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
+	31,  // 101: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
+	5,   // 102: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
+	7,   // 103: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
+	11,  // 104: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
+	14,  // 105: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
+	17,  // 106: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
+	20,  // 107: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
+	30,  // 108: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
+	33,  // 109: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
+	6,   // 110: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
+	8,   // 111: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
+	12,  // 112: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
+	15,  // 113: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
+	18,  // 114: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
+	21,  // 115: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
+	108, // [108:116] is the sub-list for method output_type
+	100, // [100:108] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_permission_proto_init() }
@@ -4291,7 +4377,7 @@ func file_pemba_v1_permission_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_permission_proto_rawDesc), len(file_pemba_v1_permission_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

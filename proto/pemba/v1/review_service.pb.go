@@ -157,7 +157,9 @@ type ReviewRequest struct {
 	// Review the target as a subject in any case.
 	AsSubject bool `protobuf:"varint,3,opt,name=as_subject,json=asSubject,proto3" json:"as_subject,omitempty"`
 	// If set, only the permissions or relations with this name are reviewed. The default is all
-	// permissions, the relations that no permission of their type uses, and all relations of OpenFGA models.
+	// public permissions, the relations that no permission of their type uses, and all relations of OpenFGA
+	// models. If the target is reviewed as an object, it also includes each relation that no public permission
+	// of its type covers.
 	Permission string `protobuf:"bytes,4,opt,name=permission,proto3" json:"permission,omitempty"`
 	// Selects the revision to read. The default is any.
 	Consistency *Consistency `protobuf:"bytes,5,opt,name=consistency,proto3" json:"consistency,omitempty"`
@@ -171,9 +173,13 @@ type ReviewRequest struct {
 	// Review the whole tenant. The target must then be absent.
 	All bool `protobuf:"varint,9,opt,name=all,proto3" json:"all,omitempty"`
 	// Return subjects instead of a summary and rows. The target must be one object, and csv must not be set.
-	BySubject     bool `protobuf:"varint,10,opt,name=by_subject,json=bySubject,proto3" json:"by_subject,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	BySubject bool `protobuf:"varint,10,opt,name=by_subject,json=bySubject,proto3" json:"by_subject,omitempty"`
+	// The relations whose tuples your share dialog deletes when it removes a subject. ReviewSubject.remaining
+	// keeps the subject's other tuples, such as authorship and bans. The default is all relations. It requires
+	// by_subject, and each name must be a stored relation of the target's type.
+	RemovableRelations []string `protobuf:"bytes,11,rep,name=removable_relations,json=removableRelations,proto3" json:"removable_relations,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ReviewRequest) Reset() {
@@ -274,6 +280,13 @@ func (x *ReviewRequest) GetBySubject() bool {
 		return x.BySubject
 	}
 	return false
+}
+
+func (x *ReviewRequest) GetRemovableRelations() []string {
+	if x != nil {
+		return x.RemovableRelations
+	}
+	return nil
 }
 
 // ReviewResponse is a review, or one part of it.
@@ -425,7 +438,8 @@ type ReviewSubject struct {
 	Tuples []uint32 `protobuf:"varint,2,rep,packed,name=tuples,proto3" json:"tuples,omitempty"`
 	// One row for each permission that is not denied. A row may be conditional or have failed.
 	Rows []*ReviewRow `protobuf:"bytes,3,rep,name=rows,proto3" json:"rows,omitempty"`
-	// The rows that the subject would have if those tuples were deleted. Their paths say from where.
+	// The rows that the subject would have if its tuples in ReviewRequest.removable_relations were deleted.
+	// Their paths say where that access comes from.
 	Remaining     []*ReviewRow `protobuf:"bytes,4,rep,name=remaining,proto3" json:"remaining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1318,7 +1332,7 @@ var File_pemba_v1_review_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/review_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\xbd\x02\n" +
+	"\x1dpemba/v1/review_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\xee\x02\n" +
 	"\rReviewRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12)\n" +
 	"\x06target\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\x06target\x12\x1d\n" +
@@ -1334,7 +1348,8 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\x03all\x18\t \x01(\bR\x03all\x12\x1d\n" +
 	"\n" +
 	"by_subject\x18\n" +
-	" \x01(\bR\tbySubject\"\x95\x04\n" +
+	" \x01(\bR\tbySubject\x12/\n" +
+	"\x13removable_relations\x18\v \x03(\tR\x12removableRelations\"\x95\x04\n" +
 	"\x0eReviewResponse\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x01 \x01(\tR\n" +

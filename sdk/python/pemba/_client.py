@@ -154,7 +154,7 @@ class AsyncClient:
 
     async def review(
         self, target: Object | Subject | Literal["all"], *, permission: str = "", limit: int = 0, authors: bool = False, by_subject: bool = False,
-        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None,
+        removable_relations: Iterable[str] = (), tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None,
     ) -> wire.ReviewResponse:
         """Says who has access to an Object, what a Subject may access, or both for "all" of the tenant; see docs/guides/reviews.md.
 
@@ -166,9 +166,13 @@ class AsyncClient:
             limit: Stops after this number of rows. The default and the maximum is 250,000.
             authors: Looks up who has written the tuples. The key needs the scope "audit".
             by_subject: Returns "subjects" of an Object instead of "rows", by default up to 1,000; see docs/guides/sharing.md.
+            removable_relations: With by_subject, the relations whose tuples "remaining" assumes to be deleted. The default is all.
         """
+        if isinstance(removable_relations, str):
+            raise TypeError("removable_relations must be a list of relation names, not a string")
         call = self._call("ReviewService/Review", tenant, headers, timeout=self._timeout or _REVIEW_TIMEOUT)
         fields = codec.encode_review_target(target) | {"permission": permission, "limit": limit, "authors": authors, "bySubject": by_subject}
+        fields["removableRelations"] = list(removable_relations)
 
         async def run(scope: Message) -> Any:
             try:

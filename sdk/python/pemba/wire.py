@@ -634,14 +634,21 @@ class Reason(TypedDict):
     access: list[ReasonAccess]
     moreAccess: bool
     unknown: list[ReasonUnknown]
+    truncated: bool
 
 
 class ReasonAccess(TypedDict):
     grantedBy: list[ReasonPath]
     cancelledBy: list[ReasonPath]
-    missing: list[str]
+    missing: list[ReasonMissingTuple]
     truncated: bool
     conditional: bool
+
+
+class ReasonMissingTuple(TypedDict):
+    object: NotRequired[ObjectRef]
+    relations: list[str]
+    subject: NotRequired[Subject]
 
 
 class ReasonPath(TypedDict):

@@ -80,6 +80,8 @@ export type ReviewQuery = (
     readonly object: ObjectRef;
     /** Returns "subjects" instead of "rows", as a share dialog needs them; see docs/guides/sharing.md. */
     readonly bySubject?: boolean;
+    /** With bySubject, the relations whose tuples "remaining" assumes to be deleted. The default is all relations. */
+    readonly removableRelations?: readonly string[];
   }
   | { readonly subject: Subject }
   | { readonly all: true }
@@ -161,12 +163,12 @@ export function encodePermissionQuery({ object, subject, context, ...rest }: Per
 }
 
 export function encodeReviewQuery(query: ReviewQuery) {
-  const { object, subject, all, bySubject, permission, limit, authors, ...rest } =
-    query as ReviewQuery & { object?: ObjectRef; subject?: Subject; all?: true; bySubject?: boolean };
+  const { object, subject, all, bySubject, removableRelations, permission, limit, authors, ...rest } =
+    query as ReviewQuery & { object?: ObjectRef; subject?: Subject; all?: true; bySubject?: boolean; removableRelations?: readonly string[] };
   refuseUnknown("a review", rest);
   if ([object, subject, all].filter(Boolean).length !== 1) throw new TypeError("a review needs exactly one of object, subject and all");
   const target = object ? encodeObject(object) : subject && encodeSubject(subject);
-  return { target, asSubject: Boolean(subject), all, bySubject, permission, limit, authors };
+  return { target, asSubject: Boolean(subject), all, bySubject, removableRelations, permission, limit, authors };
 }
 
 function encodeCaveat({ name, context, ...rest }: NonNullable<Tuple["caveat"]>) {

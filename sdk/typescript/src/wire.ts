@@ -611,14 +611,21 @@ export interface Reason {
   access: ReasonAccess[];
   moreAccess: boolean;
   unknown: ReasonUnknown[];
+  truncated: boolean;
 }
 
 export interface ReasonAccess {
   grantedBy: ReasonPath[];
   cancelledBy: ReasonPath[];
-  missing: string[];
+  missing: ReasonMissingTuple[];
   truncated: boolean;
   conditional: boolean;
+}
+
+export interface ReasonMissingTuple {
+  object?: ObjectRef;
+  relations: string[];
+  subject?: Subject;
 }
 
 export interface ReasonPath {

@@ -35,9 +35,9 @@ func NewWhyCommand(env *cli.Env) *cobra.Command {
 		Long: `Print the reason for a decision. First come all paths from the subject to the object, up to 20,
 or what prevents access. Then come the caveats and expiries on these paths. The last lines are
 the smallest changes that would lead to the opposite decision, first those that affect the
-fewest other subjects. Beside each is what else it would change, on objects of every type. If
-that is too much to compare, there is a warning instead. Nothing is changed. The exit status is
-that of "pemba check".
+fewest other subjects. Beside each is what else it would change, on objects of every type.
+Counting stops at about 1,000 objects, and the line says so if the effects are not fully known.
+Nothing is changed. The exit status is that of "pemba check".
 
 --tree prints the evaluation and its cost instead of the changes: the steps that allowed access,
 or everything that was tried.

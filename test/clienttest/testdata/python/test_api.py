@@ -25,6 +25,10 @@ def test_review(kind):
         assert len(review["rows"]) == 2 and review["incomplete"]
     with pytest.raises(ValueError):
         wait(client.review(None))
+    entry, = wait(client.review(VAULT, by_subject=True, removable_relations=["keeper"]))["subjects"]
+    assert entry["rows"] and not entry["remaining"]
+    with pytest.raises(pemba.PembaError, match="no stored relation"):
+        wait(client.review(VAULT, by_subject=True, removable_relations=["open"]))
 
 
 def test_the_general_call(kind):

@@ -64,6 +64,8 @@ for (const [library, settings] of Object.entries({ http: {}, fetch: { fetch } })
     assert.deepEqual(rowsOf(await client.review({ subject: user(ben) })), [`${ben} view DECISION_CONDITIONAL`]);
     assert.notEqual((await client.review({ all: true, limit: 1 })).incomplete, "");
     await assert.rejects(client.review({ object: undefined }), TypeError);
+    const dialog = await client.review({ object, permission: "view", bySubject: true, removableRelations: ["viewer"] });
+    assert.deepEqual(rowsOf({ rows: dialog.subjects.flatMap((entry) => entry.remaining) }), [`${ann} view DECISION_ALLOWED`]);
 
     const { urls } = await front(t, (_, response, n) => n === 1 && !refuse(response, 429, "resource_exhausted", "RESPONSE_TOO_LARGE"));
     const streamed = await connect({ urls }).review({ object, permission: "view" }, { consistency: { exactly: review.token } });

@@ -356,7 +356,10 @@ function Reason({ check, explained: e }: { check: Check; explained: ExplainRespo
         />
       ))}
       {moreAccess && <Alert tone="warn">There may be more paths than these. Removing these may not end the access.</Alert>}
-      {!isReached && !e.error && (
+      {!isReached && e.reason?.truncated && (
+        <Alert tone="warn">The denial is certain, but its cause may be among the tuples that this explanation omits.</Alert>
+      )}
+      {!isReached && !e.error && !e.reason?.truncated && (
         <p>
           No path of tuples leads from <Id of={check.subject!} /> to this permission on <Id of={check.object!} />.
         </p>

@@ -90,7 +90,8 @@ const everybody = 2 ** 31 - 1;
 
 function Effects({ remedy, givesAccess }: { remedy: Remedy; givesAccess: boolean }) {
   const { impact, complete, otherSubjects } = remedy;
-  const texts = impact.map((p) => p.text).filter(Boolean);
+  // An incomplete comparison has no counts for each permission, so the remedy's summary says more.
+  const texts = [complete ? "" : remedy.text, ...impact.filter((p) => p.complete).map((p) => p.text)].filter(Boolean);
   const others = otherSubjects === everybody ? "everybody" : (complete ? "" : "at least ") + count(otherSubjects, "other subject");
   return (
     <div className="effects">

@@ -4,24 +4,27 @@
 import type { Timestamp } from "@bufbuild/protobuf/wkt";
 import { Ban } from "lucide-react";
 import { Fragment, useState } from "react";
-import { ExplainStep_Outcome as Outcome, type Reason_Access, type Reason_PathTuple } from "../gen/pemba/v1/permission_pb";
+import {
+  ExplainStep_Outcome as Outcome,
+  type Reason_Access,
+  type Reason_MissingTuple,
+  type Reason_PathTuple,
+} from "../gen/pemba/v1/permission_pb";
 import { Badge } from "../ui/layout";
 import { Alert } from "../ui/states";
 import { utc, visible } from "../ui/text";
-import { keyOf, parseParts, type Named } from "./names";
+import { keyOf, type Named } from "./names";
 import { Id, TupleKey } from "./parts";
 
 type Step = Reason_PathTuple;
 type Props = { title?: string; access: Reason_Access; target: Named; audit?: { since?: Timestamp } };
 
-/** Names a tuple that is missing. The alternatives are tuples with the same object and subject. */
-function Missing({ alternatives }: { alternatives: string[] }) {
-  const parts = alternatives.map((text) => text.match(/^([^#]*)#([^@]*)(?:@(.*))?$/s) ?? []);
-  const [, object = "", , subject] = parts[0];
+/** Names a tuple that is missing. */
+function Missing({ tuple: { object, relations, subject } }: { tuple: Reason_MissingTuple }) {
   return (
     <>
-      A tuple is missing: <Id of={parseParts(object)} /> needs {subject ? <Id of={parseParts(subject)} /> : "a subject"} in{" "}
-      <code>{visible(parts.map((part) => part[2]).join(" or "))}</code>.
+      A tuple is missing: <Id of={object!} /> needs {subject ? <Id of={subject} /> : "a subject"} in{" "}
+      <code>{visible(relations.join(" or "))}</code>.
     </>
   );
 }
@@ -57,9 +60,9 @@ export function Picture({ title, access, target, audit }: Props) {
           {path.tuples.length ? <Path steps={path.tuples} /> : <p>An exclusion of the schema</p>}
         </div>
       ))}
-      {access.missing.map((needed) => (
-        <Alert key={needed} tone="warn">
-          <Missing alternatives={needed.split(" or ")} />
+      {access.missing.map((needed, i) => (
+        <Alert key={i} tone="warn">
+          <Missing tuple={needed} />
         </Alert>
       ))}
       {access.truncated && <Alert tone="warn">There are more tuples than this picture shows.</Alert>}
