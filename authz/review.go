@@ -241,6 +241,10 @@ func usesOf(d *schema.Definition, permissions []string) map[relationUse]bool {
 	for _, name := range permissions {
 		queue = append(queue, operand{expr: &schema.Ref{Name: name}})
 	}
+	rewrites := make(map[string]schema.Expr, len(d.Relations))
+	for _, r := range d.Relations {
+		rewrites[r.Name] = r.Rewrite
+	}
 	uses := map[relationUse]bool{}
 	for ; len(queue) > 0; queue = queue[1:] {
 		isSubtracted := queue[0].isSubtracted
@@ -248,7 +252,7 @@ func usesOf(d *schema.Definition, permissions []string) map[relationUse]bool {
 		case *schema.Ref:
 			if use := (relationUse{e.Name, isSubtracted}); !uses[use] {
 				uses[use] = true
-				queue = append(queue, operand{d.Relation(e.Name).Rewrite, isSubtracted})
+				queue = append(queue, operand{rewrites[e.Name], isSubtracted})
 			}
 		case *schema.Arrow:
 			uses[relationUse{e.Tupleset, isSubtracted}] = true
