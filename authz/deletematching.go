@@ -193,11 +193,14 @@ func (d *deleter) withProgress(err error) error {
 	return &e
 }
 
-// eachMatch yields the tuples to delete.
-func (d *deleter) eachMatch(ctx context.Context, yield func(tuple.Tuple) bool) error {
-	// Start from the beginning.
-	d.reading.hasLast = false
-	return d.reading.Each(ctx, yield)
+// scan visits the tuples of the deleter's view that match f, including expired ones.
+func (d *deleter) scan(ctx context.Context, f tuple.Filter, visit func(tuple.Tuple) store.ScanAction) error {
+	defer d.reading.ReleaseSlot()
+	err := d.reading.page.view.ScanSkipping(f, func() error { return d.reading.task.Pause(ctx) }, visit)
+	if err := cmp.Or(err, context.Cause(ctx)); err != nil {
+		return contextError(err)
+	}
+	return nil
 }
 
 func (d *deleter) isExpired(t tuple.Tuple) bool {
@@ -218,28 +221,35 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	var counted uint64
 	managed := managersOf(d.reading.page.view)
 	var refused *Error
-	err := d.eachMatch(ctx, func(t tuple.Tuple) bool {
+	noteShape := func(t tuple.Tuple) store.ScanAction {
+		u := Update{Op: Delete, Tuple: t}
 		// Refuse a managed tuple now, before a part of the others has been deleted.
-		refused = managed.requireUnmanaged(&Update{Op: Delete, Tuple: t})
-		if refused != nil {
-			return false
+		if refused == nil {
+			refused = managed.requireUnmanaged(&u)
 		}
+		if c := changeOf(u); !seen[c] {
+			seen[c] = true
+			changes = append(changes, c)
+		}
+		return store.ScanSkipShape
+	}
+	hasCountedEnough := func() bool { return counted > d.remaining || matches > maxAtomicDeletes && !d.request.Strict }
+	err := d.scan(ctx, d.request.Filter, func(t tuple.Tuple) store.ScanAction {
+		noteShape(t)
 		matches++
 		if d.isCounted(t) {
 			counted++
 		}
-		if d.refusalOfParts == nil {
-			d.refusalOfParts = requireUnaffected(d.request.Preconditions, t)
+		size += deletionOf(t).Size()
+		if refused != nil || hasCountedEnough() {
+			return store.ScanStop
 		}
-		if matches <= maxAtomicDeletes {
-			size += deletionOf(t).Size()
-		}
-		if c := changeOf(Update{Op: Delete, Tuple: t}); !seen[c] {
-			seen[c] = true
-			changes = append(changes, c)
-		}
-		return !d.request.Strict || counted <= d.remaining
+		return store.ScanNext
 	})
+	if err == nil && hasCountedEnough() {
+		// The order also depends on the other matches, but one tuple of each shape represents them.
+		err = d.scan(ctx, d.request.Filter, noteShape)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -271,13 +281,31 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	return slices.Compact(steps), nil
 }
 
-// requireUnaffected returns an error if deleting t could make one of the preconditions fail.
-func requireUnaffected(preconditions []Precondition, t tuple.Tuple) *Error {
-	for i := range preconditions {
-		if p := &preconditions[i]; p.Kind == TuplesMatch && p.Filter.Matches(t) {
+// requireSplittable returns an error if an early write could make a precondition fail for a later one.
+func (d *deleter) requireSplittable(ctx context.Context) error {
+	for i, p := range d.request.Preconditions {
+		if p.Kind != TuplesMatch {
+			continue
+		}
+		if err := p.Filter.ValidatePrecondition(); err != nil {
+			return tupleError(err).underField(fmt.Sprintf("preconditions[%d]", i))
+		}
+		isAffected := false
+		err := d.scan(ctx, p.Filter, func(t tuple.Tuple) store.ScanAction {
+			isAffected = d.request.Filter.Matches(t)
+			if isAffected {
+				return store.ScanStop
+			}
+			return store.ScanNext
+		})
+		if err != nil {
+			return err
+		}
+		if isAffected {
 			return &Error{Reason: apierr.NotAtomic, Field: fmt.Sprintf("preconditions[%d]", i),
-				Message: "the deletion needs several writes, and would delete a tuple that this precondition requires; nothing was deleted",
-				Fix:     "use a narrower filter or a limit, or require a tuple that the filter does not match"}
+				Message:  "the deletion needs several writes, and would delete a tuple that this precondition requires; nothing was deleted",
+				Fix:      "use a narrower filter or a limit, or require a tuple that the filter does not match",
+				Metadata: map[string]string{"limit": fmt.Sprint(len(d.batch))}}
 		}
 	}
 	return nil
@@ -286,19 +314,22 @@ func requireUnaffected(preconditions []Precondition, t tuple.Tuple) *Error {
 // deleteStep deletes the tuples of one step, up to the limit.
 func (d *deleter) deleteStep(ctx context.Context, step schema.Step) error {
 	var failed error
-	err := d.eachMatch(ctx, func(t tuple.Tuple) bool {
+	err := d.scan(ctx, d.request.Filter, func(t tuple.Tuple) store.ScanAction {
 		if d.olderSteps.step(d.reading.page.graph, changeOf(Update{Op: Delete, Tuple: t})) != step {
-			return true
+			return store.ScanSkipShape
 		}
 		if d.isCounted(t) {
 			d.atLimit = d.remaining == 0
 			if d.atLimit {
-				return false
+				return store.ScanStop
 			}
 			d.remaining--
 		}
 		failed = d.add(ctx, t)
-		return failed == nil
+		if failed != nil {
+			return store.ScanStop
+		}
+		return store.ScanNext
 	})
 	return cmp.Or(failed, err)
 }
@@ -319,8 +350,6 @@ type deleter struct {
 	maxBytes int
 	// requireNoNewMatch makes an atomic deletion fail if a matching tuple is newer than the view.
 	requireNoNewMatch bool
-	// refusalOfParts says why the deletion must not take several writes. It is nil if it may.
-	refusalOfParts *Error
 	// olderSteps is empty if the deletion is atomic.
 	olderSteps olderSteps
 
@@ -344,9 +373,10 @@ func (d *deleter) add(ctx context.Context, t tuple.Tuple) error {
 		batchSize = maxAtomicDeletes
 	}
 	if n := len(d.batch); n == batchSize || n > 0 && d.size+size > d.maxBytes {
-		if d.refusalOfParts != nil {
-			d.refusalOfParts.Metadata = map[string]string{"limit": fmt.Sprint(n)}
-			return d.refusalOfParts
+		if d.writes == 0 {
+			if err := d.requireSplittable(ctx); err != nil {
+				return err
+			}
 		}
 		if err := d.flush(ctx, false); err != nil {
 			return err

@@ -1,15 +1,19 @@
 package authz
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -134,5 +138,47 @@ func TestWatch_ReturnsMetadata(t *testing.T) {
 		if err == nil || reasonOf(t, err) != want {
 			t.Errorf("%.30q: %v", metadata, err)
 		}
+	}
+}
+
+// A pollCounter counts the calls of Err. A scan makes some at each of its pauses.
+type pollCounter struct {
+	context.Context
+	polls atomic.Int64
+}
+
+func (c *pollCounter) Err() error {
+	c.polls.Add(1)
+	return c.Context.Err()
+}
+
+func TestDeleteMatching_ABatchDoesNotReadTheOtherMatches(t *testing.T) {
+	const pauses = 12
+	w := newWorld(t)
+	// Both kinds of scans meet the ban first.
+	w.touch("doc:a#banned@user:ann")
+	deleteBatches := func() int64 {
+		ctx := &pollCounter{Context: t.Context()}
+		for _, f := range []tuple.Filter{{Type: "doc"}, {Type: "doc", ID: "a"}} {
+			harness.NoError(t, w.open().DeleteMatching(ctx, ann, DeleteMatchingRequest{Filter: f, All: true, Limit: 5}, func(Deletion) error { return nil }))
+		}
+		return ctx.polls.Load()
+	}
+	var few int64
+	for i := range pauses + 1 {
+		var texts []string
+		for j := range store.ScanStep {
+			texts = append(texts, fmt.Sprintf("doc:a#viewer@user:%d-%d", i, j))
+		}
+		w.touch(texts...)
+		if i == 0 {
+			few = deleteBatches()
+		}
+	}
+	if many := deleteBatches(); many >= few+pauses {
+		t.Errorf("got %d polls of the context with many matches, want about %d, as with few", many, few)
+	}
+	if left := w.all(); len(left) != 1+(pauses+1)*store.ScanStep-20 || !slices.Contains(left, "doc:a#banned@user:ann") {
+		t.Errorf("got %d tuples left, want 20 viewers deleted and the ban kept", len(left))
 	}
 }

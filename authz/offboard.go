@@ -5,9 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
@@ -19,56 +17,31 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-const (
-	// maxOffboardedTuples limits the tuples of a subject that is offboarded.
-	maxOffboardedTuples = 250_000
-	// maxRiskReads limits one search for the deletions that give access, and maxPlanTime all of them together.
-	maxRiskReads = 20_000_000
-	maxPlanTime  = 30 * time.Second
-	// maxOrphanTime limits the search for the permissions that lose their last holder.
-	maxOrphanTime = 10 * time.Second
-	// offboardedTupleBytes estimates the memory for one tuple of a plan, without its IDs and context.
-	offboardedTupleBytes = 1024
-)
+// maxOrphanTime limits the search for the permissions that lose their last holder.
+const maxOrphanTime = 10 * time.Second
 
 // An OffboardRequest names the subject whose tuples are to be deleted.
 type OffboardRequest struct {
 	Subject tuple.Subject
 	// Plan is the Offboarding.Plan of a preview. PreviewOffboarding ignores it.
 	Plan string
+	// SkipPreview makes Offboard ignore Plan, and delete whatever a preview would show now.
+	SkipPreview bool
 }
 
 // An Offboarding describes the deletion of a subject's tuples. It is valid only during the call that it is passed to.
 type Offboarding struct {
+	Removal
 	// Plan identifies the schema and the deleted tuples.
 	Plan string
-	// Start is the token of the view before the deletion.
-	Start   string
-	Deleted []tuple.Tuple
-	Kept    []KeptTuple
 	// Orphans lists the permissions that lose their last holder. HasMoreOrphans is set if the search was cut short.
 	Orphans        []review.Orphan
 	HasMoreOrphans bool
 	// Remaining is the subject's access without the deleted tuples. After Offboard, its token is that of a view without them.
 	Remaining *Review
 
-	// batches divides Deleted into writes.
-	batches [][]tuple.Tuple
 	// These leases account for the memory of Orphans and Remaining.
 	orphanLease, reviewLease graph.Lease
-}
-
-// A KeptTuple is a tuple of the subject that an offboarding does not delete.
-type KeptTuple struct {
-	tuple.Tuple
-	// Why gives the reason in words.
-	Why string
-}
-
-var keptTexts = map[impact.Risk]string{
-	impact.RiskBan:     "the schema only subtracts its relation",
-	impact.RiskGain:    "deleting it may lift a ban and give access",
-	impact.RiskUnknown: "there are too many tuples to tell whether deleting it gives access",
 }
 
 // PreviewOffboarding calls use with what Offboard would do at the latest view, and returns the error of use.
@@ -91,30 +64,18 @@ func (s Reviews) PreviewOffboarding(ctx context.Context, r OffboardRequest, use 
 func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use func(*Offboarding) error) error {
 	tn := s.tenant
 	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding) error {
-		if o.Plan != r.Plan {
+		if !r.SkipPreview && o.Plan != r.Plan {
 			return &Error{Reason: apierr.PreconditionFailed, Field: "plan", Value: r.Plan, Metadata: map[string]string{"deleted": "0"},
 				Message: "the schema or the tuples to delete have changed since the preview", Fix: "preview the offboarding again"}
 		}
-		// A holder of a slot must not wait for a write.
-		ev.task.release()
-		unchanged := []Precondition{{Kind: SchemaUnchanged, Since: o.Start}, {Kind: UpdatesUnchanged, Since: o.Start}}
-		after := Consistency{Mode: Exactly, Token: o.Start}
-		for _, batch := range o.batches {
-			request := WriteRequest{Preconditions: unchanged}
-			for _, t := range batch {
-				request.Updates = append(request.Updates, deletionOf(t))
-			}
-			result, err := tn.write(ctx, by, request, ev.view.Incarnation())
-			if hasReason(err, apierr.PreconditionFailed) {
-				return &Error{Reason: apierr.PreconditionFailed, Message: "the schema or the tuples to delete have changed during the offboarding",
-					Fix: "preview the offboarding again", Err: err}
-			}
-			if err != nil {
-				return err
-			}
-			after.Token = result.Token
+		var previewed []Precondition
+		if !r.SkipPreview {
+			previewed = []Precondition{{Kind: UpdatesUnchanged, Since: o.Start}}
 		}
-		changed, err := tn.Evaluator(ctx, ModelSelector{}, after)
+		if err := o.apply(ctx, tn, ev, by, previewed...); err != nil {
+			return err
+		}
+		changed, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: o.Token})
 		if err != nil {
 			return err
 		}
@@ -174,7 +135,7 @@ func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use fun
 	}
 	ev.task = &task{scheduler: tn.service.scheduler}
 	defer ev.task.release()
-	o := &Offboarding{Start: ev.Token, orphanLease: ev.task.Lease(ctx), reviewLease: ev.task.Lease(ctx)}
+	o := &Offboarding{Removal: Removal{Start: ev.Token, Token: ev.Token}, orphanLease: ev.task.Lease(ctx), reviewLease: ev.task.Lease(ctx)}
 	planLease := ev.task.Lease(ctx)
 	defer planLease.Release()
 	defer o.orphanLease.Release()
@@ -182,11 +143,12 @@ func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use fun
 	if err := ev.validateTarget("subject", r.Subject); err != nil {
 		return err
 	}
-	tuples, err := ev.offboardedTuples(ctx, r.Subject, o, planLease)
+	filter := tuple.Filter{SubjectType: r.Subject.Type, SubjectID: r.Subject.ID, SubjectRelation: cmp.Or(r.Subject.Relation, tuple.Plain)}
+	tuples, err := o.collect(ctx, &ev, planLease, "subject", filter)
 	if err != nil {
 		return err
 	}
-	risks, err := ev.risksOf(ctx, tn, tuples)
+	risks, err := ev.risksOf(ctx, tn, tuples, impact.RaiseRisks)
 	if err != nil {
 		return err
 	}
@@ -207,79 +169,6 @@ func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use fun
 	sum := d.sum()
 	o.Plan = hex.EncodeToString(sum[:])
 	return use(&ev, o)
-}
-
-// offboardedTuples returns the subject's tuples that no sync manages, sorted by object. It adds the others to o.Kept.
-// It includes expired tuples, which a reset of the time revives.
-func (ev *Evaluator) offboardedTuples(ctx context.Context, subject tuple.Subject, o *Offboarding, lease graph.Lease) ([]tuple.Tuple, error) {
-	var tuples []tuple.Tuple
-	var stopErr error
-	size, managed := 0, managersOf(ev.view)
-	filter := tuple.Filter{SubjectType: subject.Type, SubjectID: subject.ID, SubjectRelation: cmp.Or(subject.Relation, tuple.Plain)}
-	pause := ev.task.pauser(ctx)
-	err := ev.view.Scan(filter, nil, pause, func(t tuple.Tuple) bool {
-		if _, sync := managed.of(&Update{Op: Delete, Tuple: t}); sync != "" {
-			o.Kept = append(o.Kept, KeptTuple{t, fmt.Sprintf("the sync %q manages it, so remove it from the database", sync)})
-		} else {
-			tuples = append(tuples, t)
-		}
-		size += offboardedTupleBytes + 2*t.Size()
-		stopErr = cmp.Or(lease.Raise(int64(size)), pause())
-		if len(tuples)+len(o.Kept) > maxOffboardedTuples {
-			stopErr = &Error{Reason: apierr.TooMany, Field: "subject", Value: subject.String(),
-				Message: fmt.Sprintf("the subject has more than %d tuples", maxOffboardedTuples), Fix: "first delete its largest relations by filter"}
-		}
-		return stopErr == nil
-	})
-	if err := cmp.Or(err, stopErr); err != nil {
-		return nil, contextError(err)
-	}
-	// The order of a scan may differ between nodes, but the plan must not.
-	err = pace.Run(ev.task.pauser(ctx), func(pacer *pace.Pacer) error {
-		slices.SortFunc(tuples, func(a, b tuple.Tuple) int {
-			pacer.Step(1)
-			return cmp.Or(strings.Compare(a.Object.Type, b.Object.Type), strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Relation, b.Relation))
-		})
-		return nil
-	})
-	return tuples, err
-}
-
-// risksOf returns the risk of deleting each of the tuples, which is the highest under any model of the tenant.
-func (ev *Evaluator) risksOf(ctx context.Context, tn *Tenant, tuples []tuple.Tuple) ([]impact.Risk, error) {
-	ctx, cancel := context.WithTimeout(ctx, maxPlanTime)
-	defer cancel()
-	source, _, _ := ev.view.Record(store.SchemaRecord)
-	sources := map[string][]byte{contentDigest(source): source}
-	for key := range ev.view.Records(modelKey) {
-		if err := ev.task.yield(ctx); err != nil {
-			return nil, err
-		}
-		value, _, _ := ev.view.Record(key)
-		sources[string(value[:digestLen])] = modelText(ev.view, key[len(modelKey):])
-	}
-	risks := make([]impact.Risk, len(tuples))
-	for isStable := false; !isStable; {
-		isStable = true
-		for _, digest := range slices.Sorted(maps.Keys(sources)) {
-			// A holder of a slot must not wait for a schema to be compiled.
-			ev.task.release()
-			g, err := tn.graphOfText(ctx, ev.view, sources[digest])
-			if err == nil {
-				err = g.PrepareDependencies(ev.task.pauser(ctx))
-			}
-			if err != nil {
-				return nil, err
-			}
-			q := &impact.Question{Old: g, New: g, Now: ev.Watermark(), Limits: tn.service.opts.Limits, Scheduler: ev.task, Reads: maxRiskReads}
-			isModelStable, err := impact.RaiseRisks(ctx, ev.view, q, tuples, risks)
-			if err != nil {
-				return nil, questionErrorFor(ctx, err)
-			}
-			isStable = isStable && isModelStable
-		}
-	}
-	return risks, nil
 }
 
 // divide adds each tuple to o.Deleted or o.Kept, and fills o.batches. The tuples with impact.RiskOrder are deleted by the last
@@ -304,22 +193,5 @@ func (o *Offboarding) divide(pacer *pace.Pacer, tuples []tuple.Tuple, risks []im
 			o.Kept = append(o.Kept, KeptTuple{t, keptTexts[impact.RiskUnknown]})
 		}
 	}
-	for rest := o.Deleted; len(rest) > 0; {
-		pacer.Pause()
-		start := len(rest) - lastWriteLen(rest)
-		o.batches = slices.Insert(o.batches, 0, rest[start:])
-		rest = rest[:start]
-	}
-}
-
-// lastWriteLen returns how many tuples from the end of the slice one write can delete.
-func lastWriteLen(tuples []tuple.Tuple) int {
-	room := updateBytes(nil)
-	for n := range tuples {
-		room -= deletionOf(tuples[len(tuples)-1-n]).Size()
-		if room < 0 || n == maxAtomicDeletes {
-			return n
-		}
-	}
-	return len(tuples)
+	o.split(pacer)
 }

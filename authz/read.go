@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/audit"
-	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -75,6 +74,9 @@ func (tn *Tenant) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 	}
 	reading.selection = r.Selection.normalized()
 	reading.includeExpired = r.IncludeExpired
+	if err := reading.requireRelations(ctx); err != nil {
+		return nil, err
+	}
 	return reading, nil
 }
 
@@ -95,6 +97,9 @@ func (tn *Tenant) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 		if err := checkReadFilter(reading.page.view, reading.page.graph, r.Filter); err != nil {
 			return nil, err
 		}
+	}
+	if err := reading.requireRelations(ctx); err != nil {
+		return nil, err
 	}
 	text, _, _ := reading.page.view.Record(store.SchemaRecord)
 	reading.Schema = string(text)
@@ -195,25 +200,4 @@ func (r *Reading) CursorAfter() string {
 		return r.page.cursor([]byte(r.last.String()))
 	}
 	return r.page.cursor(nil)
-}
-
-// checkReadFilter validates the filter of a read. In a store, the filter may use names that the schema
-// lacks, because a store may have tuples that only an older model allows.
-func checkReadFilter(v store.View, g *graph.Graph, f tuple.Filter) *Error {
-	if isStore(v) && f.Validate() == nil {
-		return nil
-	}
-	return checkFilter(g, f)
-}
-
-// checkFilter refuses filters with names that the schema does not have.
-func checkFilter(g *graph.Graph, f tuple.Filter) *Error {
-	err := f.Validate()
-	if err == nil {
-		err = g.Schema().CheckFilter(f)
-	}
-	if err == nil {
-		return nil
-	}
-	return questionError(err)
 }

@@ -420,6 +420,9 @@ func (tn *Tenant) validatePreconditions(ctx context.Context, g *graph.Graph, in 
 		} else if err := checkFilter(g, p.Filter); err != nil {
 			return err.underField(field)
 		}
+		if err := checkPreconditionNames(g, &p); err != nil {
+			return err.underField(field)
+		}
 	}
 	return nil
 }

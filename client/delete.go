@@ -65,9 +65,7 @@ type Deletion struct {
 // The error is an *Error, and the Deletion then describes the writes that were acknowledged. Their
 // tuples stay deleted. Repeat the call to delete the rest.
 //
-// To remove a user, delete all tuples with that subject:
-//
-//	c.DeleteMatching(ctx, client.DeleteRequest{Filter: tuple.Filter{SubjectType: "user", SubjectID: "eve"}})
+// DeleteMatching also deletes bans. To remove a user or an object safely, use [Client.Offboard] or [Client.DeleteObject].
 func (c *Client) DeleteMatching(ctx context.Context, r DeleteRequest) (Deletion, error) {
 	r.Tenant = c.tenant(r.Tenant)
 	d := &deleter{client: c, request: r}

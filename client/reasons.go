@@ -406,7 +406,7 @@ const (
 	// the node's open requests. Send fewer requests at a time.
 	ReasonTooManyRequests Reason = "TOO_MANY_REQUESTS"
 	// ReasonTooManyReads has the code RESOURCE_EXHAUSTED. The caller has used up its share of the
-	// node's open reads and lists. Finish or cancel some of them.
+	// node's open reads and lists, and none ended in time. Finish or cancel some of them.
 	ReasonTooManyReads Reason = "TOO_MANY_READS"
 	// ReasonTooManyStreams has the code RESOURCE_EXHAUSTED. The caller has used up its share of the
 	// node's watches, imports and other long streams, or its tenant's replicas ask for too many
@@ -443,11 +443,11 @@ const (
 	ReasonTooManyMatches Reason = "TOO_MANY_MATCHES"
 	// ReasonNotAtomic has the code INVALID_ARGUMENT. A deletion needs several writes, and would
 	// delete a tuple that one of its preconditions requires. Narrow the filter, or require another
-	// tuple.
+	// tuple. For DeleteObject, one of the writes might grant access. Nothing was deleted.
 	ReasonNotAtomic Reason = "NOT_ATOMIC"
-	// ReasonPartlyDeleted has the code FAILED_PRECONDITION. A deletion with preconditions has
-	// failed after its first write. The metadata has the number of deleted tuples and the cause.
-	// Repeat the deletion to delete the rest.
+	// ReasonPartlyDeleted has the code FAILED_PRECONDITION. An offboarding, the deletion of an
+	// object or a deletion with preconditions has failed after its first write. The metadata has
+	// the number of deleted tuples and the cause. Repeat the deletion to delete the rest.
 	ReasonPartlyDeleted Reason = "PARTLY_DELETED"
 	// ReasonConflict has the code ABORTED. Tuples that match the filter of a deletion kept being
 	// written, so nothing was deleted. Try again later.

@@ -11,7 +11,7 @@
 #
 # When you create a document, write its owner and its folder in one request. To move it,
 # use "pemba tuple write --replace". When you delete it, delete its tuples with
-# "pemba tuple delete --filter document:ID", or a new document with that ID inherits them.
+# "pemba tuple delete --object document:ID", or a new document with that ID inherits them.
 #
 #   pemba validate examples/docs.yaml    # runs the tests below
 #   pemba play examples/docs.yaml        # opens the example in a browser

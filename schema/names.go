@@ -117,6 +117,29 @@ func (s *Schema) CheckFilter(f tuple.Filter) error {
 	return s.checkNames("filter.subject", f.SubjectType, relation)
 }
 
+// CheckFilterRelation returns a *NotAllowedError if f.Relation is a permission in every type that f selects and that has
+// this name. Permissions have no tuples, so f would match nothing. The subject's relation may be a permission.
+func (s *Schema) CheckFilterRelation(f tuple.Filter) error {
+	var err error
+	for _, d := range s.Definitions {
+		if f.Relation == "" || f.Type != "" && d.Name != f.Type {
+			continue
+		}
+		r := d.Relation(f.Relation)
+		if r == nil {
+			continue
+		}
+		if !r.IsPermission() {
+			return nil
+		}
+		err = &NotAllowedError{
+			Kind: TupleOnPermission, Field: "filter.relation", Value: f.Relation,
+			Message: "is a permission of " + d.Name + ", so no tuple can match", Hint: "name one of the relations that it is computed from",
+		}
+	}
+	return err
+}
+
 // checkNames checks that a type and a relation exist. An empty name is not checked, and without a type
 // the relation may belong to any definition.
 func (s *Schema) checkNames(field, typ, relation string) error {

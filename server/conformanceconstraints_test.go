@@ -96,6 +96,7 @@ var breaches = map[string][]breach{
 	"pemba.v1.ReviewService/Offboard":                                              nil,
 	"pemba.v1.TenantService/FinishRestore":                                         nil,
 	"pemba.v1.TupleService/DeleteMatching":                                         nil,
+	"pemba.v1.TupleService/DeleteObject":                                           nil,
 	"pemba.v1.TupleService/OrderUpdates":                                           nil,
 	// The playground replaces the whole tenant.
 	"POST /console/play": nil,

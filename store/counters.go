@@ -100,6 +100,8 @@ func (g *generation) account(ver *storedVersion, rows [2]uint32, delta int, rev 
 // and of the tenant. It also records that they have changed at rev.
 func (g *generation) count(class *traitCount, stat *shapeStat, delta int64, rev uint64) {
 	g.steps++
+	// A reader that sees the new counts must also see that they are newer than its view.
+	storeMax(&stat.changed, rev)
 	class.live.Add(delta)
 	*stat.ofType += delta
 	g.liveTuples += delta
@@ -113,7 +115,6 @@ func (g *generation) count(class *traitCount, stat *shapeStat, delta int64, rev 
 			g.indexShape(stat.shape, permanent, forever)
 		}
 	}
-	storeMax(&stat.changed, rev)
 	storeMax(&g.changed, rev)
 	if g.compaction != nil {
 		g.compaction.noteChanged(stat.shape, rev)

@@ -102,10 +102,16 @@ func (v View) Stored(k tuple.Key) (t tuple.Tuple, ok bool) {
 // scan yields the tuples that match f. It resumes after the tuple version with the
 // reference after, or starts at the beginning if after is 0.
 func (v View) scan(f tuple.Filter, after uint32, pause func() error, yield func(tuple.Tuple) bool) error {
-	if obj, dir, hasRows := v.rowOwner(f); hasRows {
-		return v.scanRows(obj, dir, f, after, pause, yield)
+	visit := func(t tuple.Tuple) ScanAction {
+		if yield(t) {
+			return ScanNext
+		}
+		return ScanStop
 	}
-	return v.scanAll(f, after, pause, yield)
+	if obj, dir, hasRows := v.rowOwner(f); hasRows {
+		return v.scanRows(obj, dir, f, after, pause, visit)
+	}
+	return v.scanAll(f, after, pause, visit)
 }
 
 // rowOwner returns the object whose rows in the direction dir have all tuples that match f. ok is false if f
@@ -123,7 +129,7 @@ func (v View) rowOwner(f tuple.Filter) (obj ObjectID, dir direction, ok bool) {
 
 // scanRows scans obj's rows in the direction dir, ordered by the names in their shapes. This order is
 // independent of the memory layout, and it lets a scan resume at a row without reading earlier rows.
-func (v View) scanRows(obj ObjectID, dir direction, f tuple.Filter, after uint32, pause func() error, yield func(tuple.Tuple) bool) error {
+func (v View) scanRows(obj ObjectID, dir direction, f tuple.Filter, after uint32, pause func() error, visit func(tuple.Tuple) ScanAction) error {
 	shapes := v.rowShapes(obj, dir, f)
 	if after != 0 {
 		shapes = shapes[slices.Index(shapes, v.g.versions.at(after).shape):]
@@ -147,8 +153,15 @@ func (v View) scanRows(obj ObjectID, dir direction, f tuple.Filter, after uint32
 			if !found {
 				continue
 			}
-			if t := v.Tuple(it.Version()); f.Matches(t) && !yield(t) {
+			t := v.Tuple(it.Version())
+			if !f.Matches(t) {
+				continue
+			}
+			switch visit(t) {
+			case ScanStop:
 				return nil
+			case ScanSkipShape:
+				more = false
 			}
 		}
 	}
@@ -170,30 +183,30 @@ func (v View) rowShapes(obj ObjectID, dir direction, f tuple.Filter) []ShapeID {
 
 // scanAll scans all tuple versions of the tenant in the order of their creation. Compactions and
 // snapshots preserve this order.
-func (v View) scanAll(f tuple.Filter, after uint32, pause func() error, yield func(tuple.Tuple) bool) error {
-	// wanted tells for each ShapeID whether f matches the shape. It stays nil if f matches everything.
-	var wanted []bool
-	if f != (tuple.Filter{}) {
-		wanted = make([]bool, 1)
-		for id := range v.g.shapesOf(f) {
-			wanted = append(wanted, make([]bool, max(0, int(id)+1-len(wanted)))...)
-			wanted[id] = true
-		}
-	}
+func (v View) scanAll(f tuple.Filter, after uint32, pause func() error, visit func(tuple.Tuple) ScanAction) error {
+	wanted, wantedCount := v.wantedShapes(f)
 	hasIDs := f.ID != "" || f.IDPrefix != "" || f.SubjectID != ""
-	for ref := after + 1; ref <= v.limit; ref++ {
+	for ref := after + 1; ref <= v.limit && wantedCount > 0; ref++ {
 		if err := pauseAt(ref, pause); err != nil {
 			return err
 		}
 		ver := v.g.versions.at(ref)
-		if wanted != nil && (int(ver.shape) >= len(wanted) || !wanted[ver.shape]) {
+		if int(ver.shape) >= len(wanted) || !wanted[ver.shape] {
 			continue
 		}
 		if v.g.hasEndedBy(ver, v.rev) {
 			continue
 		}
-		if t := v.Tuple(v.g.value(ver)); (!hasIDs || f.Matches(t)) && !yield(t) {
-			break
+		t := v.Tuple(v.g.value(ver))
+		if hasIDs && !f.Matches(t) {
+			continue
+		}
+		switch visit(t) {
+		case ScanStop:
+			return nil
+		case ScanSkipShape:
+			wanted[ver.shape] = false
+			wantedCount--
 		}
 	}
 	return nil

@@ -99,7 +99,7 @@ func (c *call) marshal(response any) (mem.BufferSlice, error) {
 }
 
 // acquireResponse counts a response of size bytes against the caller's share, and returns the amount that
-// it has counted. If the share is used up, a stream waits, a write proceeds, and other calls fail.
+// it has counted. If the share is used up, a write proceeds, other streams wait, and other calls fail.
 func (c *call) acquireResponse(size int) (held int64, err error) {
 	budget := c.pool.responseBytes
 	if size <= smallMessage {
@@ -107,15 +107,15 @@ func (c *call) acquireResponse(size int) (held int64, err error) {
 	}
 	held = budget.weight(c.owner, size)
 	switch {
+	case c.method.Kind == KindWrite:
+		// The change has happened, so the client must learn about it.
+		budget.Force(c.owner, held)
 	case c.method.IsStream:
 		err = budget.exchange(c, c.method.maxStall, c.owner, 0, held)
 		if e := (*authz.Error)(nil); errors.As(err, &e) && e.Reason == budget.reason {
 			e.Reason = apierr.SlowReader
 			e.Fix = "read faster or request less"
 		}
-	case c.method.Kind == KindWrite:
-		// The change has happened, so the client must learn about it.
-		budget.Force(c.owner, held)
 	default:
 		err = budget.take(c.owner, held)
 	}

@@ -73,6 +73,7 @@ var tenantCalls = map[string]string{
 	"TupleService/Write":           `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
 	"TupleService/Read":            `tenant: "TENANT" ` + allTuples,
 	"TupleService/DeleteMatching":  `tenant: "TENANT" ` + allTuples,
+	"TupleService/DeleteObject":    `tenant: "TENANT" object { type: "iam.serviceAccount" id: "a" }`,
 	"TupleService/Import":          `start { tenant: "TENANT" import_id: "i" }`,
 	"TupleService/Export":          `tenant: "TENANT"`,
 	"TupleService/Watch":           `tenant: "TENANT"`,

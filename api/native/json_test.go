@@ -52,6 +52,7 @@ var jsonRequests = map[string]string{
 		anna + `}}]}`,
 	"TupleService/Read":           `{"filter": {"type": "doc"}}`,
 	"TupleService/DeleteMatching": `{"filter": {"type": "group"}, "all": true}`,
+	"TupleService/DeleteObject":   `{"object": {"type": "group", "id": "none"}}`,
 	"TupleService/OrderUpdates": `{"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, ` +
 		`"relation": "viewer", "subject": {"type": "user", "id": "x"}}}]}`,
 	"TupleService/PreviewWrite": `{"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, ` +

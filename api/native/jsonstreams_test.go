@@ -88,6 +88,7 @@ func TestJSON_TheDocumentOfEveryStreamSaysWhatItsMessagesSay(t *testing.T) {
 		{"ReviewService/PreviewOffboarding", "{" + leaver + "}", 2},
 		{"ReviewService/Offboard", fmt.Sprintf(`{"plan": %q, %s}`, preview.GetOffboarding().GetPlan(), leaver), 2},
 		{"TupleService/DeleteMatching", `{"filter": {"type": "group"}, "all": true}`, 1},
+		{"TupleService/DeleteObject", `{"object": {"type": "user", "id": "u1"}}`, 2},
 	} {
 		delete(untested, c.method)
 		t.Run(c.method, func(t *testing.T) {

@@ -143,6 +143,28 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 	})
 }
 
+// DeleteObject deletes the tuples on both sides of an object, and streams the result.
+func (s *tupleServer) DeleteObject(r *pembav1.DeleteObjectRequest, stream grpc.ServerStreamingServer[pembav1.DeleteObjectResponse]) error {
+	if r.GetObject() == nil {
+		return missing("object", "set it to the object to delete")
+	}
+	ctx := stream.Context()
+	tenant, err := s.service.Tenant(ctx, r.GetTenant())
+	if err != nil {
+		return err
+	}
+	request := authz.DeleteObjectRequest{Object: objectOf(r.GetObject()), AllowAccessGain: r.GetAllowAccessGain(), DryRun: r.GetDryRun()}
+	return tenant.DeleteObject(ctx, guard.CallerOf(ctx), request, func(removal *authz.Removal) error {
+		err := sendRemoval(ctx, removal, func(deleted []*pembav1.Tuple, kept []*pembav1.KeptTuple) error {
+			return stream.Send(&pembav1.DeleteObjectResponse{Deleted: deleted, Kept: kept})
+		})
+		if err != nil {
+			return err
+		}
+		return stream.Send(&pembav1.DeleteObjectResponse{Token: removal.Token})
+	})
+}
+
 // ReadChanges streams the changes between two tokens.
 func (s *tupleServer) ReadChanges(r *pembav1.ReadChangesRequest, stream grpc.ServerStreamingServer[pembav1.ReadChangesResponse]) error {
 	filter, err := optionalFilterOf("filter", r.GetFilter())

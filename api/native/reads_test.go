@@ -27,6 +27,13 @@ func reason(err error) string {
 func wide(t *testing.T) *fixture {
 	t.Helper()
 	f, _ := openWithShortStall(t)
+	f.widen(t)
+	return f
+}
+
+// widen writes the tuples of wide.
+func (f *fixture) widen(t *testing.T) {
+	t.Helper()
 	for i := range 20 {
 		var texts []string
 		for j := range 1000 {
@@ -34,7 +41,6 @@ func wide(t *testing.T) *fixture {
 		}
 		f.touch(t, texts...)
 	}
-	return f
 }
 
 func (f *fixture) startRead(t *testing.T) grpc.ServerStreamingClient[pembav1.ReadResponse] {

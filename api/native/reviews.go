@@ -85,24 +85,30 @@ func (s *reviewServer) PreviewOffboarding(r *pembav1.PreviewOffboardingRequest, 
 	})
 }
 
-// Offboard deletes the tuples of a preview, and streams the result.
+// Offboard deletes the tuples of a subject, and streams the result.
 func (s *reviewServer) Offboard(r *pembav1.OffboardRequest, stream grpc.ServerStreamingServer[pembav1.OffboardResponse]) error {
 	switch {
 	case r.GetSubject() == nil:
 		return missing("subject", "set it to the subject to offboard")
-	case r.GetPlan() == "":
-		return missing("plan", "send the plan that PreviewOffboarding has returned")
+	case r.GetPlan() == "" && !r.GetSkipPreview():
+		return missing("plan", "send the plan that PreviewOffboarding has returned, or set skip_preview")
+	case r.GetPlan() != "" && r.GetSkipPreview():
+		return invalid("skip_preview", "true", "set either plan or skip_preview")
 	}
 	ctx := stream.Context()
-	request := authz.OffboardRequest{Subject: subjectOf(r.GetSubject()), Plan: r.GetPlan()}
+	request := authz.OffboardRequest{Subject: subjectOf(r.GetSubject()), Plan: r.GetPlan(), SkipPreview: r.GetSkipPreview()}
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())
 	if err != nil {
 		return err
 	}
 	return tenant.Reviews().Offboard(ctx, guard.CallerOf(ctx), request, func(o *authz.Offboarding) error {
-		return sendOffboarding(ctx, o, func(part *pembav1.Offboarding) error {
+		err := sendOffboarding(ctx, o, func(part *pembav1.Offboarding) error {
 			return stream.Send(&pembav1.OffboardResponse{Offboarding: part})
 		})
+		if err != nil {
+			return err
+		}
+		return stream.Send(&pembav1.OffboardResponse{Offboarding: &pembav1.Offboarding{}, Token: o.Token})
 	})
 }
 
@@ -111,15 +117,9 @@ func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pemba
 	if err := send(&pembav1.Offboarding{Plan: o.Plan, StartToken: o.Start, MoreOrphans: o.HasMoreOrphans}); err != nil {
 		return err
 	}
-	err := sendParts(ctx, len(o.Deleted), func(i int) *pembav1.Tuple { return tuplepb.Tuple(o.Deleted[i]) },
-		func(part []*pembav1.Tuple) error { return send(&pembav1.Offboarding{Deleted: part}) })
-	if err != nil {
-		return err
-	}
-	err = sendParts(ctx, len(o.Kept), func(i int) *pembav1.KeptTuple {
-		return &pembav1.KeptTuple{Tuple: tuplepb.Tuple(o.Kept[i].Tuple), Why: o.Kept[i].Why}
-	},
-		func(part []*pembav1.KeptTuple) error { return send(&pembav1.Offboarding{Kept: part}) })
+	err := sendRemoval(ctx, &o.Removal, func(deleted []*pembav1.Tuple, kept []*pembav1.KeptTuple) error {
+		return send(&pembav1.Offboarding{Deleted: deleted, Kept: kept})
+	})
 	if err != nil {
 		return err
 	}
@@ -137,6 +137,18 @@ func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pemba
 		return err
 	}
 	return remaining.sendRows(o.Remaining)
+}
+
+// sendRemoval passes the deleted and the kept tuples to send, in parts.
+func sendRemoval(ctx context.Context, r *authz.Removal, send func([]*pembav1.Tuple, []*pembav1.KeptTuple) error) error {
+	err := sendParts(ctx, len(r.Deleted), func(i int) *pembav1.Tuple { return tuplepb.Tuple(r.Deleted[i]) },
+		func(part []*pembav1.Tuple) error { return send(part, nil) })
+	if err != nil {
+		return err
+	}
+	return sendParts(ctx, len(r.Kept), func(i int) *pembav1.KeptTuple {
+		return &pembav1.KeptTuple{Tuple: tuplepb.Tuple(r.Kept[i].Tuple), Why: r.Kept[i].Why}
+	}, func(part []*pembav1.KeptTuple) error { return send(nil, part) })
 }
 
 // reviewPartBytes is the size at which a part of a review or an offboarding is sent.

@@ -33,8 +33,9 @@ var (
 		"Import":       {Kind: guard.KindLongStream, Scopes: authz.ScopeWrite, Tenant: "start.tenant"},
 		// OrderUpdates writes nothing, but its requests are as large as those of Write.
 		"OrderUpdates": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"},
-		// DeleteMatching is limited like a read, because it holds a view of the data while it runs.
-		"DeleteMatching": {Kind: guard.KindRead, Scopes: authz.ScopeWrite, Tenant: "tenant", Interruptible: true},
+		// Deletions hold a view, as reads do, but must not compete with lists for slots.
+		"DeleteMatching": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant", Interruptible: true},
+		"DeleteObject":   {Kind: guard.KindWrite, Scopes: authz.ScopeRead | authz.ScopeWrite, Tenant: "tenant"},
 	}
 
 	schemaRules = guard.Rules{
@@ -70,10 +71,10 @@ var (
 	}
 
 	reviewRules = guard.Rules{
-		"Review":             {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
-		"PreviewOffboarding": {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
-		// Offboard is limited like a read, because it holds a view of the data while it runs.
-		"Offboard": {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck | authz.ScopeWrite, Tenant: "tenant"},
+		"Review": {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
+		// The preview is the first step of an offboarding, which must not compete with lists for slots.
+		"PreviewOffboarding": {Kind: guard.KindWrite, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
+		"Offboard":           {Kind: guard.KindWrite, Scopes: authz.ScopeRead | authz.ScopeCheck | authz.ScopeWrite, Tenant: "tenant"},
 	}
 
 	clusterRules = guard.Rules{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/schema"
@@ -38,14 +39,22 @@ func (r Risk) IsSafe() bool { return r <= RiskOrder }
 // Keeping a tuple can make the deletion of another one unsafe. So the result holds only if isStable is set, which
 // means that no tuple has become unsafe. Otherwise call RaiseRisks again.
 func RaiseRisks(ctx context.Context, v store.View, q *Question, tuples []tuple.Tuple, risks []Risk) (isStable bool, err error) {
+	return raiseRisks(ctx, v, q, &removal{}, tuples, risks)
+}
+
+// RaiseObjectRisks works like RaiseRisks, for tuples that have object as their object or in their subject. Their deletion
+// may affect any subject. Only a tuple that bans the object itself from another object gets RiskBan.
+func RaiseObjectRisks(ctx context.Context, v store.View, q *Question, object tuple.Object, tuples []tuple.Tuple, risks []Risk) (isStable bool, err error) {
+	return raiseRisks(ctx, v, q, &removal{deletesObject: true, object: object}, tuples, risks)
+}
+
+func raiseRisks(ctx context.Context, v store.View, q *Question, r *removal, tuples []tuple.Tuple, risks []Risk) (isStable bool, err error) {
 	m, err := newModel(ctx, v, q)
 	if err != nil {
 		return false, err
 	}
-	r := &removal{
-		evaluator: evaluator{comparison: &comparison{Question: q, ctx: ctx, view: v, model: m}, yield: func(struct{}) bool { return true }},
-		below:     map[atomKey][]atomKey{}, negated: map[atomKey][]atomKey{}, risks: map[atomKey]Risk{},
-	}
+	r.evaluator = evaluator{comparison: &comparison{Question: q, ctx: ctx, view: v, model: m}, yield: func(struct{}) bool { return true }}
+	r.below, r.negated, r.risks = map[atomKey][]atomKey{}, map[atomKey][]atomKey{}, map[atomKey]Risk{}
 	r.findNegations(tuples, risks)
 	r.checkNegations()
 	if r.err != nil && !errors.Is(r.err, errSpent) {
@@ -70,7 +79,10 @@ func RaiseRisks(ctx context.Context, v store.View, q *Question, tuples []tuple.T
 // them. An atom can rise only if it negates such an atom, so only those atoms are checked.
 type removal struct {
 	evaluator
-	subject tuple.Subject
+	// deletesObject says that the tuples are those of object. Otherwise they are those of subject.
+	deletesObject bool
+	object        tuple.Object
+	subject       tuple.Subject
 	// hidden holds an override for each tuple that is to be deleted.
 	hidden []graph.Override
 	// below maps each atom that the deletion may lower to the atoms and tuples that it uses for that.
@@ -82,8 +94,15 @@ type removal struct {
 	risks map[atomKey]Risk
 }
 
-// tupleKey returns the key that represents t among the atoms. No relation has such a name.
+// tupleKey returns the key that represents t among the atoms, together with the other deleted tuples of its
+// object and relation. No relation has such a name.
 func tupleKey(t tuple.Tuple) atomKey { return atomKey{t.Object, "@" + t.Relation} }
+
+// relationOfTupleKey returns the relation of a tupleKey, or "" for the key of an atom.
+func relationOfTupleKey(key atomKey) string {
+	_, relation, _ := strings.Cut(key.name, "@")
+	return relation
+}
 
 // findNegations follows the tuples with a safe risk to the atoms that negate them.
 func (r *removal) findNegations(tuples []tuple.Tuple, risks []Risk) {
@@ -99,14 +118,23 @@ func (r *removal) findNegations(tuples []tuple.Tuple, risks []Risk) {
 			r.below[to] = append(r.below[to], from)
 		}
 	}
+	isLinked := map[atomKey]bool{}
 	for i, t := range tuples {
-		if !r.spend(1) || !risks[i].IsSafe() || !r.Old.HasShape(t.Key()) || r.polarity(t) == schema.Denies {
+		if !r.spend(1) || !risks[i].IsSafe() || !r.Old.HasShape(t.Key()) || r.isBan(t) {
 			continue
 		}
 		r.subject = t.Subject
 		r.hidden = append(r.hidden, graph.Hide(t.Key()))
+		if isLinked[tupleKey(t)] {
+			continue
+		}
+		isLinked[tupleKey(t)] = true
 		for _, reader := range r.model.readers[Member{t.Object.Type, t.Relation}] {
 			link(tupleKey(t), atomKey{t.Object, reader.member.Name}, reader.isNegated || reader.isAll)
+			if reader.isAll {
+				// Deleting the last tuple of .all() lowers it.
+				link(tupleKey(t), atomKey{t.Object, reader.member.Name}, false)
+			}
 		}
 	}
 	for i := 0; i < len(r.queue) && r.spend(1); i++ {
@@ -149,10 +177,16 @@ func (r *removal) checkNegations() {
 	if len(r.negated) == 0 || r.err != nil {
 		return
 	}
-	hidden := r.Old.ShareContextual(r.ctx, r.view, &graph.Question{Overrides: r.hidden, Limits: r.Limits, Scheduler: r})
+	var mayRise func(atomKey) bool
+	if r.deletesObject {
+		mayRise = newObjectRemoval(r).mayRise
+	} else {
+		hidden := r.Old.ShareContextual(r.ctx, r.view, &graph.Question{Overrides: r.hidden, Limits: r.Limits, Scheduler: r})
+		mayRise = func(key atomKey) bool { return r.subjectMayGain(key, hidden) }
+	}
 	for key, work := range r.negated {
 		risk := RiskOrder
-		if r.mayRise(key, hidden) {
+		if mayRise(key) {
 			risk = RiskGain
 		}
 		for i := 0; i < len(work) && r.spend(1); i++ {
@@ -164,9 +198,9 @@ func (r *removal) checkNegations() {
 	}
 }
 
-// mayRise reports whether the subject may gain an atom by the deletion. It checks once for each period between
+// subjectMayGain reports whether the subject may gain an atom by the deletion. It checks once for each period between
 // the expiries that matter. A decision without a context that is not conditional holds in every context.
-func (r *removal) mayRise(key atomKey, hidden *graph.SharedContextual) bool {
+func (r *removal) subjectMayGain(key atomKey, hidden *graph.SharedContextual) bool {
 	for now := r.Now; now < tuple.Forever; {
 		q := &graph.Question{Object: key.object, Permission: key.name, Subjects: []tuple.Subject{r.subject}, Now: now, Limits: r.Limits, Scheduler: r}
 		changed := *q
@@ -201,16 +235,29 @@ func (r *removal) polarity(t tuple.Tuple) schema.Polarity {
 	return r.Old.Dependencies().Polarity(t.Object.Type, t.Relation)
 }
 
+// affectsOthers reports whether t leads to subjects other than its own, because it has a userset or an arrow follows it.
+func (r *removal) affectsOthers(t tuple.Tuple) bool {
+	isArrow := func(reader reader) bool { return reader.target != "" }
+	return t.Subject.Relation != "" || slices.ContainsFunc(r.model.readers[Member{t.Object.Type, t.Relation}], isArrow)
+}
+
+// isBan reports whether t bans the subject or object that is being removed. Such a tuple is always kept.
+func (r *removal) isBan(t tuple.Tuple) bool {
+	if r.deletesObject && (t.Object == r.object || r.affectsOthers(t)) {
+		return false
+	}
+	return r.polarity(t) == schema.Denies
+}
+
 // riskOf returns the risk of a tuple after the search.
 func (r *removal) riskOf(t tuple.Tuple) Risk {
 	risk := r.risks[tupleKey(t)]
-	isArrow := func(reader reader) bool { return reader.target != "" }
-	switch polarity := r.polarity(t); {
-	case polarity == schema.Denies:
+	switch {
+	case r.isBan(t):
 		return RiskBan
-	case polarity == schema.Mixed && (r.err != nil || r.isCut):
+	case r.polarity(t) != schema.Grants && (r.err != nil || r.isCut):
 		return RiskUnknown
-	case risk == RiskOrder && (t.Subject.Relation != "" || slices.ContainsFunc(r.model.readers[Member{t.Object.Type, t.Relation}], isArrow)):
+	case risk == RiskOrder && !r.deletesObject && r.affectsOthers(t):
 		// The tuple also excludes other subjects, which have not been checked.
 		return RiskGain
 	}

@@ -73,3 +73,33 @@ func TestRaiseRisks_NobodyGainsOnRandomWorlds(t *testing.T) {
 		}
 	}
 }
+
+// Wherever the budget cuts the search, no tuple of a deleted object counts as safer than after a complete search.
+func TestRaiseObjectRisks_ALimitOnlyKeepsMore(t *testing.T) {
+	oracletest.ForEachSeed(t, 360, func(seed uint64) {
+		w := oracletest.NewWorld(t, seed, random.Kinds{Negation: true, NegativeCycles: seed%4 == 0, Dense: seed%2 == 0})
+		rev := w.Write(80)
+		stored := w.Tuples[rev]
+		if len(stored) == 0 {
+			return
+		}
+		object := stored[w.Rand.IntN(len(stored))].Object
+		own := slices.DeleteFunc(slices.Clone(stored), func(tp tuple.Tuple) bool { return tp.Object != object && tp.Subject.Object() != object })
+		risksWithin := func(reads int) []impact.Risk {
+			risks := make([]impact.Risk, len(own))
+			q := &impact.Question{Old: w.Graph, New: w.Graph, Now: random.Begin, Reads: reads}
+			if _, err := impact.RaiseObjectRisks(t.Context(), oracletest.ViewOf(t, w.Store, rev), q, object, own, risks); err != nil {
+				t.Fatalf("seed %d: %v", seed, err)
+			}
+			return risks
+		}
+		complete := risksWithin(0)
+		for reads := 1; reads < 2000; reads *= 3 {
+			for i, risk := range risksWithin(reads) {
+				if risk.IsSafe() && risk < complete[i] {
+					t.Fatalf("seed %d: %s has the risk %d within %d reads, want at least %d", seed, own[i], risk, reads, complete[i])
+				}
+			}
+		}
+	})
+}

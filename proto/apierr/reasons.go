@@ -403,7 +403,7 @@ const (
 	// node's open requests. Send fewer requests at a time.
 	TooManyRequests Reason = "TOO_MANY_REQUESTS"
 	// TooManyReads has the code RESOURCE_EXHAUSTED. The caller has used up its share of the node's
-	// open reads and lists. Finish or cancel some of them.
+	// open reads and lists, and none ended in time. Finish or cancel some of them.
 	TooManyReads Reason = "TOO_MANY_READS"
 	// TooManyStreams has the code RESOURCE_EXHAUSTED. The caller has used up its share of the
 	// node's watches, imports and other long streams, or its tenant's replicas ask for too many
@@ -440,10 +440,11 @@ const (
 	TooManyMatches Reason = "TOO_MANY_MATCHES"
 	// NotAtomic has the code INVALID_ARGUMENT. A deletion needs several writes, and would delete a
 	// tuple that one of its preconditions requires. Narrow the filter, or require another tuple.
+	// For DeleteObject, one of the writes might grant access. Nothing was deleted.
 	NotAtomic Reason = "NOT_ATOMIC"
-	// PartlyDeleted has the code FAILED_PRECONDITION. A deletion with preconditions has failed
-	// after its first write. The metadata has the number of deleted tuples and the cause. Repeat
-	// the deletion to delete the rest.
+	// PartlyDeleted has the code FAILED_PRECONDITION. An offboarding, the deletion of an object or
+	// a deletion with preconditions has failed after its first write. The metadata has the number
+	// of deleted tuples and the cause. Repeat the deletion to delete the rest.
 	PartlyDeleted Reason = "PARTLY_DELETED"
 	// Conflict has the code ABORTED. Tuples that match the filter of a deletion kept being written,
 	// so nothing was deleted. Try again later.

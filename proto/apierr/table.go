@@ -269,7 +269,7 @@ var sections = []Section{
 		{"TOO_MANY_REQUESTS", CodeResourceExhausted,
 			"The caller has used up its share of the node's open requests. Send fewer requests at a time."},
 		{"TOO_MANY_READS", CodeResourceExhausted,
-			"The caller has used up its share of the node's open reads and lists. Finish or cancel some of them."},
+			"The caller has used up its share of the node's open reads and lists, and none ended in time. Finish or cancel some of them."},
 		{"TOO_MANY_STREAMS", CodeResourceExhausted,
 			"The caller has used up its share of the node's watches, imports and other long streams, or its tenant's replicas ask for too many different " +
 				"sets of object types. Close some of them."},
@@ -291,9 +291,11 @@ var sections = []Section{
 		{"TOO_MANY_MATCHES", CodeInvalidArgument,
 			"The filter of a deletion matches more tuples than its limit. Raise the limit, or allow partial deletions."},
 		{"NOT_ATOMIC", CodeInvalidArgument,
-			"A deletion needs several writes, and would delete a tuple that one of its preconditions requires. Narrow the filter, or require another tuple."},
+			"A deletion needs several writes, and would delete a tuple that one of its preconditions requires. Narrow the filter, or require another tuple. " +
+				"For DeleteObject, one of the writes might grant access. Nothing was deleted."},
 		{"PARTLY_DELETED", CodeFailedPrecondition,
-			"A deletion with preconditions has failed after its first write. The metadata has the number of deleted tuples and the cause. " +
+			"An offboarding, the deletion of an object or a deletion with preconditions has failed after its first write. " +
+				"The metadata has the number of deleted tuples and the cause. " +
 				"Repeat the deletion to delete the rest."},
 		{"CONFLICT", CodeAborted,
 			"Tuples that match the filter of a deletion kept being written, so nothing was deleted. Try again later."},

@@ -76,8 +76,22 @@ var scenarios = []scenario{
 		s.want("purge plan", "-1 TOKEN")
 		s.want("read plan", "")
 	}},
+	{"Removals", func(s *session) {
+		s.store("folder:f#viewer@user:ann", "document:plan#folder@folder:f", "document:plan#viewer@user:eve", "document:menu#banned@user:eve",
+			"document:news#viewer@user:*")
+		s.want("remove folder f dry", "deleted=plan,f kept= TOKEN")
+		s.want("remove folder f safe", "deleted=plan,f kept= TOKEN")
+		s.want("remove folder f safe", "deleted= kept= TOKEN")
+		s.want("remove folders f safe", "error UNKNOWN_TYPE")
+		s.want("offboard eve", "remaining=news/view orphans=plan/view complete deleted=plan kept=menu TOKEN")
+		s.want("remove user eve safe", "deleted= kept=menu TOKEN")
+		s.want("remove user eve gain", "deleted=menu kept= TOKEN")
+	}},
 	{"EveryReadSendsTheTokenOfTheLastRevocation", func(s *session) {
-		for _, revocation := range [][2]string{{"write delete plan eve", "+0 -1 TOKEN"}, {"purge plan", "-1 TOKEN"}} {
+		for _, revocation := range [][2]string{
+			{"write delete plan eve", "+0 -1 TOKEN"}, {"purge plan", "-1 TOKEN"}, {"remove document plan safe", "deleted=plan kept= TOKEN"},
+			{"offboard eve", "remaining= orphans=plan/view complete deleted=plan kept= TOKEN"},
+		} {
 			s.want("write create plan eve", "+1 -0 TOKEN")
 			token := s.want(revocation[0], revocation[1])
 			for command, want := range map[string]string{
@@ -225,6 +239,8 @@ var httpScenarios = []scenario{
 			{413, "<html>", "write create plan ann", "error"},
 			{200, "{}", "write create plan ann", "error UNKNOWN_OUTCOME"},
 			{200, "", "purge plan", "error UNKNOWN_OUTCOME"},
+			{200, `{"result": {"deleted": [], "kept": [], "token": ""}}` + "\n", "remove document plan safe", "error UNKNOWN_OUTCOME"},
+			{200, "", "offboard eve", "error UNKNOWN_OUTCOME"},
 			{200, "{}\n", "purge plan", "error UNKNOWN_OUTCOME"},
 		} {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

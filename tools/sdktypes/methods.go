@@ -64,7 +64,7 @@ func describe(service protoreflect.Name, d protoreflect.MethodDescriptor) method
 	if m.onlyReads {
 		m.consistency = firstPath(d.Input(), "consistency", "check.consistency")
 	} else if m.tenant != "" {
-		m.token = firstPath(d.Output(), "token", "offboarding.remaining.token")
+		m.token = firstPath(d.Output(), "token")
 	}
 	return m
 }

@@ -988,15 +988,17 @@ func (x *PreviewOffboardingResponse) GetOffboarding() *Offboarding {
 	return nil
 }
 
-// OffboardRequest confirms a preview.
+// OffboardRequest confirms a preview, or offboards a subject without one.
 type OffboardRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the tenant. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// The subject of the preview. Required.
+	// The subject to offboard. Required.
 	Subject *Subject `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
-	// Offboarding.plan of the preview. Required.
-	Plan          string `protobuf:"bytes,3,opt,name=plan,proto3" json:"plan,omitempty"`
+	// Offboarding.plan of the preview. Required, unless skip_preview is set.
+	Plan string `protobuf:"bytes,3,opt,name=plan,proto3" json:"plan,omitempty"`
+	// Delete whatever a preview would show now. The plan must then be empty.
+	SkipPreview   bool `protobuf:"varint,4,opt,name=skip_preview,json=skipPreview,proto3" json:"skip_preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1052,11 +1054,20 @@ func (x *OffboardRequest) GetPlan() string {
 	return ""
 }
 
+func (x *OffboardRequest) GetSkipPreview() bool {
+	if x != nil {
+		return x.SkipPreview
+	}
+	return false
+}
+
 // OffboardResponse is one part of the result.
 type OffboardResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Always set.
-	Offboarding   *Offboarding `protobuf:"bytes,1,opt,name=offboarding,proto3" json:"offboarding,omitempty"`
+	Offboarding *Offboarding `protobuf:"bytes,1,opt,name=offboarding,proto3" json:"offboarding,omitempty"`
+	// Token of a revision without the deleted tuples. Only the last message has it.
+	Token         string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1096,6 +1107,13 @@ func (x *OffboardResponse) GetOffboarding() *Offboarding {
 		return x.Offboarding
 	}
 	return nil
+}
+
+func (x *OffboardResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
 }
 
 // Offboarding describes the deletion of a subject's tuples, or is one part of that description.
@@ -1273,61 +1291,6 @@ func (x *Orphan) GetHasAccess() bool {
 	return false
 }
 
-// KeptTuple is a tuple that an offboarding does not delete.
-type KeptTuple struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Always set.
-	Tuple *Tuple `protobuf:"bytes,1,opt,name=tuple,proto3" json:"tuple,omitempty"`
-	// The reason in words, such as "the schema only subtracts its relation".
-	Why           string `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *KeptTuple) Reset() {
-	*x = KeptTuple{}
-	mi := &file_pemba_v1_review_service_proto_msgTypes[13]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *KeptTuple) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*KeptTuple) ProtoMessage() {}
-
-func (x *KeptTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_review_service_proto_msgTypes[13]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use KeptTuple.ProtoReflect.Descriptor instead.
-func (*KeptTuple) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_review_service_proto_rawDescGZIP(), []int{13}
-}
-
-func (x *KeptTuple) GetTuple() *Tuple {
-	if x != nil {
-		return x.Tuple
-	}
-	return nil
-}
-
-func (x *KeptTuple) GetWhy() string {
-	if x != nil {
-		return x.Why
-	}
-	return ""
-}
-
 var File_pemba_v1_review_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_review_service_proto_rawDesc = "" +
@@ -1425,13 +1388,15 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12+\n" +
 	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\"U\n" +
 	"\x1aPreviewOffboardingResponse\x127\n" +
-	"\voffboarding\x18\x01 \x01(\v2\x15.pemba.v1.OffboardingR\voffboarding\"j\n" +
+	"\voffboarding\x18\x01 \x01(\v2\x15.pemba.v1.OffboardingR\voffboarding\"\x8d\x01\n" +
 	"\x0fOffboardRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12+\n" +
 	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12\x12\n" +
-	"\x04plan\x18\x03 \x01(\tR\x04plan\"K\n" +
+	"\x04plan\x18\x03 \x01(\tR\x04plan\x12!\n" +
+	"\fskip_preview\x18\x04 \x01(\bR\vskipPreview\"a\n" +
 	"\x10OffboardResponse\x127\n" +
-	"\voffboarding\x18\x01 \x01(\v2\x15.pemba.v1.OffboardingR\voffboarding\"\x9d\x02\n" +
+	"\voffboarding\x18\x01 \x01(\v2\x15.pemba.v1.OffboardingR\voffboarding\x12\x14\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\x9d\x02\n" +
 	"\vOffboarding\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\tR\x04plan\x12\x1f\n" +
 	"\vstart_token\x18\x02 \x01(\tR\n" +
@@ -1448,10 +1413,7 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"permission\x12'\n" +
 	"\x0fonly_subtracted\x18\x03 \x01(\bR\x0eonlySubtracted\x12\x1d\n" +
 	"\n" +
-	"has_access\x18\x04 \x01(\bR\thasAccess\"D\n" +
-	"\tKeptTuple\x12%\n" +
-	"\x05tuple\x18\x01 \x01(\v2\x0f.pemba.v1.TupleR\x05tuple\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why2\xf6\x01\n" +
+	"has_access\x18\x04 \x01(\bR\thasAccess2\xf6\x01\n" +
 	"\rReviewService\x12=\n" +
 	"\x06Review\x12\x17.pemba.v1.ReviewRequest\x1a\x18.pemba.v1.ReviewResponse0\x01\x12a\n" +
 	"\x12PreviewOffboarding\x12#.pemba.v1.PreviewOffboardingRequest\x1a$.pemba.v1.PreviewOffboardingResponse0\x01\x12C\n" +
@@ -1470,7 +1432,7 @@ func file_pemba_v1_review_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_review_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_review_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_pemba_v1_review_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_pemba_v1_review_service_proto_goTypes = []any{
 	(ReviewResponse_Scope)(0),          // 0: pemba.v1.ReviewResponse.Scope
 	(ReviewLine_Kind)(0),               // 1: pemba.v1.ReviewLine.Kind
@@ -1487,56 +1449,55 @@ var file_pemba_v1_review_service_proto_goTypes = []any{
 	(*OffboardResponse)(nil),           // 12: pemba.v1.OffboardResponse
 	(*Offboarding)(nil),                // 13: pemba.v1.Offboarding
 	(*Orphan)(nil),                     // 14: pemba.v1.Orphan
-	(*KeptTuple)(nil),                  // 15: pemba.v1.KeptTuple
-	(*Subject)(nil),                    // 16: pemba.v1.Subject
-	(*Consistency)(nil),                // 17: pemba.v1.Consistency
-	(*timestamppb.Timestamp)(nil),      // 18: google.protobuf.Timestamp
-	(*Tuple)(nil),                      // 19: pemba.v1.Tuple
-	(*Object)(nil),                     // 20: pemba.v1.Object
-	(Decision)(0),                      // 21: pemba.v1.Decision
+	(*Subject)(nil),                    // 15: pemba.v1.Subject
+	(*Consistency)(nil),                // 16: pemba.v1.Consistency
+	(*timestamppb.Timestamp)(nil),      // 17: google.protobuf.Timestamp
+	(*Tuple)(nil),                      // 18: pemba.v1.Tuple
+	(*Object)(nil),                     // 19: pemba.v1.Object
+	(Decision)(0),                      // 20: pemba.v1.Decision
+	(*KeptTuple)(nil),                  // 21: pemba.v1.KeptTuple
 }
 var file_pemba_v1_review_service_proto_depIdxs = []int32{
-	16, // 0: pemba.v1.ReviewRequest.target:type_name -> pemba.v1.Subject
-	17, // 1: pemba.v1.ReviewRequest.consistency:type_name -> pemba.v1.Consistency
+	15, // 0: pemba.v1.ReviewRequest.target:type_name -> pemba.v1.Subject
+	16, // 1: pemba.v1.ReviewRequest.consistency:type_name -> pemba.v1.Consistency
 	0,  // 2: pemba.v1.ReviewResponse.scope:type_name -> pemba.v1.ReviewResponse.Scope
-	18, // 3: pemba.v1.ReviewResponse.decision_time:type_name -> google.protobuf.Timestamp
+	17, // 3: pemba.v1.ReviewResponse.decision_time:type_name -> google.protobuf.Timestamp
 	5,  // 4: pemba.v1.ReviewResponse.summary:type_name -> pemba.v1.ReviewLine
 	6,  // 5: pemba.v1.ReviewResponse.tuples:type_name -> pemba.v1.ReviewTuple
 	7,  // 6: pemba.v1.ReviewResponse.rows:type_name -> pemba.v1.ReviewRow
 	4,  // 7: pemba.v1.ReviewResponse.subjects:type_name -> pemba.v1.ReviewSubject
-	16, // 8: pemba.v1.ReviewSubject.subject:type_name -> pemba.v1.Subject
+	15, // 8: pemba.v1.ReviewSubject.subject:type_name -> pemba.v1.Subject
 	7,  // 9: pemba.v1.ReviewSubject.rows:type_name -> pemba.v1.ReviewRow
 	7,  // 10: pemba.v1.ReviewSubject.remaining:type_name -> pemba.v1.ReviewRow
 	1,  // 11: pemba.v1.ReviewLine.kind:type_name -> pemba.v1.ReviewLine.Kind
-	19, // 12: pemba.v1.ReviewTuple.tuple:type_name -> pemba.v1.Tuple
-	18, // 13: pemba.v1.ReviewTuple.write_time:type_name -> google.protobuf.Timestamp
-	16, // 14: pemba.v1.ReviewRow.subject:type_name -> pemba.v1.Subject
-	20, // 15: pemba.v1.ReviewRow.object:type_name -> pemba.v1.Object
-	21, // 16: pemba.v1.ReviewRow.decision:type_name -> pemba.v1.Decision
+	18, // 12: pemba.v1.ReviewTuple.tuple:type_name -> pemba.v1.Tuple
+	17, // 13: pemba.v1.ReviewTuple.write_time:type_name -> google.protobuf.Timestamp
+	15, // 14: pemba.v1.ReviewRow.subject:type_name -> pemba.v1.Subject
+	19, // 15: pemba.v1.ReviewRow.object:type_name -> pemba.v1.Object
+	20, // 16: pemba.v1.ReviewRow.decision:type_name -> pemba.v1.Decision
 	8,  // 17: pemba.v1.ReviewRow.paths:type_name -> pemba.v1.ReviewPath
-	18, // 18: pemba.v1.ReviewRow.expires:type_name -> google.protobuf.Timestamp
+	17, // 18: pemba.v1.ReviewRow.expires:type_name -> google.protobuf.Timestamp
 	1,  // 19: pemba.v1.ReviewPath.kind:type_name -> pemba.v1.ReviewLine.Kind
-	16, // 20: pemba.v1.PreviewOffboardingRequest.subject:type_name -> pemba.v1.Subject
+	15, // 20: pemba.v1.PreviewOffboardingRequest.subject:type_name -> pemba.v1.Subject
 	13, // 21: pemba.v1.PreviewOffboardingResponse.offboarding:type_name -> pemba.v1.Offboarding
-	16, // 22: pemba.v1.OffboardRequest.subject:type_name -> pemba.v1.Subject
+	15, // 22: pemba.v1.OffboardRequest.subject:type_name -> pemba.v1.Subject
 	13, // 23: pemba.v1.OffboardResponse.offboarding:type_name -> pemba.v1.Offboarding
-	19, // 24: pemba.v1.Offboarding.deleted:type_name -> pemba.v1.Tuple
-	15, // 25: pemba.v1.Offboarding.kept:type_name -> pemba.v1.KeptTuple
+	18, // 24: pemba.v1.Offboarding.deleted:type_name -> pemba.v1.Tuple
+	21, // 25: pemba.v1.Offboarding.kept:type_name -> pemba.v1.KeptTuple
 	14, // 26: pemba.v1.Offboarding.orphans:type_name -> pemba.v1.Orphan
 	3,  // 27: pemba.v1.Offboarding.remaining:type_name -> pemba.v1.ReviewResponse
-	20, // 28: pemba.v1.Orphan.object:type_name -> pemba.v1.Object
-	19, // 29: pemba.v1.KeptTuple.tuple:type_name -> pemba.v1.Tuple
-	2,  // 30: pemba.v1.ReviewService.Review:input_type -> pemba.v1.ReviewRequest
-	9,  // 31: pemba.v1.ReviewService.PreviewOffboarding:input_type -> pemba.v1.PreviewOffboardingRequest
-	11, // 32: pemba.v1.ReviewService.Offboard:input_type -> pemba.v1.OffboardRequest
-	3,  // 33: pemba.v1.ReviewService.Review:output_type -> pemba.v1.ReviewResponse
-	10, // 34: pemba.v1.ReviewService.PreviewOffboarding:output_type -> pemba.v1.PreviewOffboardingResponse
-	12, // 35: pemba.v1.ReviewService.Offboard:output_type -> pemba.v1.OffboardResponse
-	33, // [33:36] is the sub-list for method output_type
-	30, // [30:33] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	19, // 28: pemba.v1.Orphan.object:type_name -> pemba.v1.Object
+	2,  // 29: pemba.v1.ReviewService.Review:input_type -> pemba.v1.ReviewRequest
+	9,  // 30: pemba.v1.ReviewService.PreviewOffboarding:input_type -> pemba.v1.PreviewOffboardingRequest
+	11, // 31: pemba.v1.ReviewService.Offboard:input_type -> pemba.v1.OffboardRequest
+	3,  // 32: pemba.v1.ReviewService.Review:output_type -> pemba.v1.ReviewResponse
+	10, // 33: pemba.v1.ReviewService.PreviewOffboarding:output_type -> pemba.v1.PreviewOffboardingResponse
+	12, // 34: pemba.v1.ReviewService.Offboard:output_type -> pemba.v1.OffboardResponse
+	32, // [32:35] is the sub-list for method output_type
+	29, // [29:32] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_review_service_proto_init() }
@@ -1553,7 +1514,7 @@ func file_pemba_v1_review_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_review_service_proto_rawDesc), len(file_pemba_v1_review_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   14,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -588,6 +588,61 @@ func (x *AuditCheck) GetSubject() *Subject {
 	return nil
 }
 
+// KeptTuple is a tuple that Offboard or DeleteObject does not delete.
+type KeptTuple struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Always set.
+	Tuple *Tuple `protobuf:"bytes,1,opt,name=tuple,proto3" json:"tuple,omitempty"`
+	// The reason in words, such as "the schema only subtracts its relation".
+	Why           string `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptTuple) Reset() {
+	*x = KeptTuple{}
+	mi := &file_pemba_v1_tuple_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptTuple) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptTuple) ProtoMessage() {}
+
+func (x *KeptTuple) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptTuple.ProtoReflect.Descriptor instead.
+func (*KeptTuple) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *KeptTuple) GetTuple() *Tuple {
+	if x != nil {
+		return x.Tuple
+	}
+	return nil
+}
+
+func (x *KeptTuple) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
 var File_pemba_v1_tuple_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tuple_proto_rawDesc = "" +
@@ -631,7 +686,10 @@ const file_pemba_v1_tuple_proto_rawDesc = "" +
 	"\n" +
 	"permission\x18\x02 \x01(\tR\n" +
 	"permission\x12+\n" +
-	"\asubject\x18\x03 \x01(\v2\x11.pemba.v1.SubjectR\asubjectB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"\asubject\x18\x03 \x01(\v2\x11.pemba.v1.SubjectR\asubject\"D\n" +
+	"\tKeptTuple\x12%\n" +
+	"\x05tuple\x18\x01 \x01(\v2\x0f.pemba.v1.TupleR\x05tuple\x12\x10\n" +
+	"\x03why\x18\x02 \x01(\tR\x03whyB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_tuple_proto_rawDescOnce sync.Once
@@ -645,7 +703,7 @@ func file_pemba_v1_tuple_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_tuple_proto_rawDescData
 }
 
-var file_pemba_v1_tuple_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
+var file_pemba_v1_tuple_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_pemba_v1_tuple_proto_goTypes = []any{
 	(*Object)(nil),                // 0: pemba.v1.Object
 	(*Subject)(nil),               // 1: pemba.v1.Subject
@@ -655,23 +713,25 @@ var file_pemba_v1_tuple_proto_goTypes = []any{
 	(*SubjectFilter)(nil),         // 5: pemba.v1.SubjectFilter
 	(*TupleDifference)(nil),       // 6: pemba.v1.TupleDifference
 	(*AuditCheck)(nil),            // 7: pemba.v1.AuditCheck
-	(*timestamppb.Timestamp)(nil), // 8: google.protobuf.Timestamp
+	(*KeptTuple)(nil),             // 8: pemba.v1.KeptTuple
+	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
 }
 var file_pemba_v1_tuple_proto_depIdxs = []int32{
-	0, // 0: pemba.v1.Tuple.object:type_name -> pemba.v1.Object
-	1, // 1: pemba.v1.Tuple.subject:type_name -> pemba.v1.Subject
-	2, // 2: pemba.v1.Tuple.caveat:type_name -> pemba.v1.Caveat
-	8, // 3: pemba.v1.Tuple.expires:type_name -> google.protobuf.Timestamp
-	5, // 4: pemba.v1.TupleFilter.subject:type_name -> pemba.v1.SubjectFilter
-	3, // 5: pemba.v1.TupleDifference.old:type_name -> pemba.v1.Tuple
-	3, // 6: pemba.v1.TupleDifference.new:type_name -> pemba.v1.Tuple
-	0, // 7: pemba.v1.AuditCheck.object:type_name -> pemba.v1.Object
-	1, // 8: pemba.v1.AuditCheck.subject:type_name -> pemba.v1.Subject
-	9, // [9:9] is the sub-list for method output_type
-	9, // [9:9] is the sub-list for method input_type
-	9, // [9:9] is the sub-list for extension type_name
-	9, // [9:9] is the sub-list for extension extendee
-	0, // [0:9] is the sub-list for field type_name
+	0,  // 0: pemba.v1.Tuple.object:type_name -> pemba.v1.Object
+	1,  // 1: pemba.v1.Tuple.subject:type_name -> pemba.v1.Subject
+	2,  // 2: pemba.v1.Tuple.caveat:type_name -> pemba.v1.Caveat
+	9,  // 3: pemba.v1.Tuple.expires:type_name -> google.protobuf.Timestamp
+	5,  // 4: pemba.v1.TupleFilter.subject:type_name -> pemba.v1.SubjectFilter
+	3,  // 5: pemba.v1.TupleDifference.old:type_name -> pemba.v1.Tuple
+	3,  // 6: pemba.v1.TupleDifference.new:type_name -> pemba.v1.Tuple
+	0,  // 7: pemba.v1.AuditCheck.object:type_name -> pemba.v1.Object
+	1,  // 8: pemba.v1.AuditCheck.subject:type_name -> pemba.v1.Subject
+	3,  // 9: pemba.v1.KeptTuple.tuple:type_name -> pemba.v1.Tuple
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tuple_proto_init() }
@@ -685,7 +745,7 @@ func file_pemba_v1_tuple_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tuple_proto_rawDesc), len(file_pemba_v1_tuple_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   8,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

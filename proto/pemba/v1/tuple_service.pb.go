@@ -138,7 +138,7 @@ func (x TupleChange_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TupleChange_Operation.Descriptor instead.
 func (TupleChange_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{27, 0}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{29, 0}
 }
 
 // WriteRequest is one atomic change.
@@ -1709,6 +1709,145 @@ func (x *DeleteMatchingResponse) GetUnsafeRelations() []string {
 	return nil
 }
 
+// DeleteObjectRequest names the object to delete.
+type DeleteObjectRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the tenant. The default is "default".
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// An object with up to 250,000 tuples. Required.
+	Object *Object `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
+	// Accept that subjects may gain access, during the deletion or after it, for example because a
+	// ban is lifted. Only managed tuples are then kept.
+	AllowAccessGain bool `protobuf:"varint,3,opt,name=allow_access_gain,json=allowAccessGain,proto3" json:"allow_access_gain,omitempty"`
+	// Report what would be deleted and kept, and write nothing.
+	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteObjectRequest) Reset() {
+	*x = DeleteObjectRequest{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteObjectRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteObjectRequest) ProtoMessage() {}
+
+func (x *DeleteObjectRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteObjectRequest.ProtoReflect.Descriptor instead.
+func (*DeleteObjectRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *DeleteObjectRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *DeleteObjectRequest) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *DeleteObjectRequest) GetAllowAccessGain() bool {
+	if x != nil {
+		return x.AllowAccessGain
+	}
+	return false
+}
+
+func (x *DeleteObjectRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+// DeleteObjectResponse is one part of the result.
+type DeleteObjectResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next deleted tuples, with their caveats and expiries.
+	Deleted []*Tuple `protobuf:"bytes,1,rep,name=deleted,proto3" json:"deleted,omitempty"`
+	// The next tuples that remain. A new object with the same ID would inherit them.
+	Kept []*KeptTuple `protobuf:"bytes,2,rep,name=kept,proto3" json:"kept,omitempty"`
+	// Token of a revision without the deleted tuples, or of the revision that a dry run has read.
+	// Only the last message has it.
+	Token         string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteObjectResponse) Reset() {
+	*x = DeleteObjectResponse{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteObjectResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteObjectResponse) ProtoMessage() {}
+
+func (x *DeleteObjectResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteObjectResponse.ProtoReflect.Descriptor instead.
+func (*DeleteObjectResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *DeleteObjectResponse) GetDeleted() []*Tuple {
+	if x != nil {
+		return x.Deleted
+	}
+	return nil
+}
+
+func (x *DeleteObjectResponse) GetKept() []*KeptTuple {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
+}
+
+func (x *DeleteObjectResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
 // ImportRequest is one message of an import: first a start, then batches.
 type ImportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1725,7 +1864,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1737,7 +1876,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1750,7 +1889,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ImportRequest) GetPart() isImportRequest_Part {
@@ -1819,7 +1958,7 @@ type ImportStart struct {
 
 func (x *ImportStart) Reset() {
 	*x = ImportStart{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1831,7 +1970,7 @@ func (x *ImportStart) String() string {
 func (*ImportStart) ProtoMessage() {}
 
 func (x *ImportStart) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1844,7 +1983,7 @@ func (x *ImportStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportStart.ProtoReflect.Descriptor instead.
 func (*ImportStart) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ImportStart) GetTenant() string {
@@ -1896,7 +2035,7 @@ type ImportBatch struct {
 
 func (x *ImportBatch) Reset() {
 	*x = ImportBatch{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +2047,7 @@ func (x *ImportBatch) String() string {
 func (*ImportBatch) ProtoMessage() {}
 
 func (x *ImportBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +2060,7 @@ func (x *ImportBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportBatch.ProtoReflect.Descriptor instead.
 func (*ImportBatch) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{21}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ImportBatch) GetSequence() uint64 {
@@ -1957,7 +2096,7 @@ type ImportResponse struct {
 
 func (x *ImportResponse) Reset() {
 	*x = ImportResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2108,7 @@ func (x *ImportResponse) String() string {
 func (*ImportResponse) ProtoMessage() {}
 
 func (x *ImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2121,7 @@ func (x *ImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResponse.ProtoReflect.Descriptor instead.
 func (*ImportResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ImportResponse) GetDurableSequence() uint64 {
@@ -2032,7 +2171,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2183,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2196,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{23}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ExportRequest) GetTenant() string {
@@ -2107,7 +2246,7 @@ type ExportResponse struct {
 
 func (x *ExportResponse) Reset() {
 	*x = ExportResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2119,7 +2258,7 @@ func (x *ExportResponse) String() string {
 func (*ExportResponse) ProtoMessage() {}
 
 func (x *ExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[24]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2132,7 +2271,7 @@ func (x *ExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse.ProtoReflect.Descriptor instead.
 func (*ExportResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ExportResponse) GetSchema() string {
@@ -2190,7 +2329,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[25]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2202,7 +2341,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[25]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2215,7 +2354,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{25}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WatchRequest) GetTenant() string {
@@ -2265,7 +2404,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[26]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2277,7 +2416,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[26]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2290,7 +2429,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{26}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WatchResponse) GetChanges() []*TupleChange {
@@ -2334,7 +2473,7 @@ type TupleChange struct {
 
 func (x *TupleChange) Reset() {
 	*x = TupleChange{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[27]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2346,7 +2485,7 @@ func (x *TupleChange) String() string {
 func (*TupleChange) ProtoMessage() {}
 
 func (x *TupleChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[27]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2359,7 +2498,7 @@ func (x *TupleChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TupleChange.ProtoReflect.Descriptor instead.
 func (*TupleChange) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{27}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TupleChange) GetOperation() TupleChange_Operation {
@@ -2402,7 +2541,7 @@ type Precondition_Allowed struct {
 
 func (x *Precondition_Allowed) Reset() {
 	*x = Precondition_Allowed{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[28]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2414,7 +2553,7 @@ func (x *Precondition_Allowed) String() string {
 func (*Precondition_Allowed) ProtoMessage() {}
 
 func (x *Precondition_Allowed) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[28]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2481,7 +2620,7 @@ type Precondition_RowUnchanged struct {
 
 func (x *Precondition_RowUnchanged) Reset() {
 	*x = Precondition_RowUnchanged{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[29]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2493,7 +2632,7 @@ func (x *Precondition_RowUnchanged) String() string {
 func (*Precondition_RowUnchanged) ProtoMessage() {}
 
 func (x *Precondition_RowUnchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[29]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2663,7 +2802,16 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\x06atomic\x18\x04 \x01(\bR\x06atomic\x12\x1f\n" +
 	"\vstart_token\x18\x05 \x01(\tR\n" +
 	"startToken\x12)\n" +
-	"\x10unsafe_relations\x18\x06 \x03(\tR\x0funsafeRelations\"u\n" +
+	"\x10unsafe_relations\x18\x06 \x03(\tR\x0funsafeRelations\"\x9c\x01\n" +
+	"\x13DeleteObjectRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12(\n" +
+	"\x06object\x18\x02 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12*\n" +
+	"\x11allow_access_gain\x18\x03 \x01(\bR\x0fallowAccessGain\x12\x17\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\x80\x01\n" +
+	"\x14DeleteObjectResponse\x12)\n" +
+	"\adeleted\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\adeleted\x12'\n" +
+	"\x04kept\x18\x02 \x03(\v2\x13.pemba.v1.KeptTupleR\x04kept\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\tR\x05token\"u\n" +
 	"\rImportRequest\x12-\n" +
 	"\x05start\x18\x01 \x01(\v2\x15.pemba.v1.ImportStartH\x00R\x05start\x12-\n" +
 	"\x05batch\x18\x02 \x01(\v2\x15.pemba.v1.ImportBatchH\x00R\x05batchB\x06\n" +
@@ -2709,14 +2857,15 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\tOperation\x12\x19\n" +
 	"\x15OPERATION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11OPERATION_TOUCHED\x10\x01\x12\x15\n" +
-	"\x11OPERATION_DELETED\x10\x022\xd9\x06\n" +
+	"\x11OPERATION_DELETED\x10\x022\xaa\a\n" +
 	"\fTupleService\x128\n" +
 	"\x05Write\x12\x16.pemba.v1.WriteRequest\x1a\x17.pemba.v1.WriteResponse\x12M\n" +
 	"\fPreviewWrite\x12\x1d.pemba.v1.PreviewWriteRequest\x1a\x1e.pemba.v1.PreviewWriteResponse\x12G\n" +
 	"\n" +
 	"CompleteId\x12\x1b.pemba.v1.CompleteIdRequest\x1a\x1c.pemba.v1.CompleteIdResponse\x127\n" +
 	"\x04Read\x12\x15.pemba.v1.ReadRequest\x1a\x16.pemba.v1.ReadResponse0\x01\x12U\n" +
-	"\x0eDeleteMatching\x12\x1f.pemba.v1.DeleteMatchingRequest\x1a .pemba.v1.DeleteMatchingResponse0\x01\x12?\n" +
+	"\x0eDeleteMatching\x12\x1f.pemba.v1.DeleteMatchingRequest\x1a .pemba.v1.DeleteMatchingResponse0\x01\x12O\n" +
+	"\fDeleteObject\x12\x1d.pemba.v1.DeleteObjectRequest\x1a\x1e.pemba.v1.DeleteObjectResponse0\x01\x12?\n" +
 	"\x06Import\x12\x17.pemba.v1.ImportRequest\x1a\x18.pemba.v1.ImportResponse(\x010\x01\x12M\n" +
 	"\fOrderUpdates\x12\x1d.pemba.v1.OrderUpdatesRequest\x1a\x1e.pemba.v1.OrderUpdatesResponse\x12L\n" +
 	"\vReadChanges\x12\x1c.pemba.v1.ReadChangesRequest\x1a\x1d.pemba.v1.ReadChangesResponse0\x01\x12=\n" +
@@ -2738,7 +2887,7 @@ func file_pemba_v1_tuple_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_tuple_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_tuple_service_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_pemba_v1_tuple_service_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(Update_Operation)(0),             // 0: pemba.v1.Update.Operation
 	(TupleChange_Operation)(0),        // 1: pemba.v1.TupleChange.Operation
@@ -2761,104 +2910,112 @@ var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(*ReadResponse)(nil),              // 18: pemba.v1.ReadResponse
 	(*DeleteMatchingRequest)(nil),     // 19: pemba.v1.DeleteMatchingRequest
 	(*DeleteMatchingResponse)(nil),    // 20: pemba.v1.DeleteMatchingResponse
-	(*ImportRequest)(nil),             // 21: pemba.v1.ImportRequest
-	(*ImportStart)(nil),               // 22: pemba.v1.ImportStart
-	(*ImportBatch)(nil),               // 23: pemba.v1.ImportBatch
-	(*ImportResponse)(nil),            // 24: pemba.v1.ImportResponse
-	(*ExportRequest)(nil),             // 25: pemba.v1.ExportRequest
-	(*ExportResponse)(nil),            // 26: pemba.v1.ExportResponse
-	(*WatchRequest)(nil),              // 27: pemba.v1.WatchRequest
-	(*WatchResponse)(nil),             // 28: pemba.v1.WatchResponse
-	(*TupleChange)(nil),               // 29: pemba.v1.TupleChange
-	(*Precondition_Allowed)(nil),      // 30: pemba.v1.Precondition.Allowed
-	(*Precondition_RowUnchanged)(nil), // 31: pemba.v1.Precondition.RowUnchanged
-	(*SyncFence)(nil),                 // 32: pemba.v1.SyncFence
-	(*Tuple)(nil),                     // 33: pemba.v1.Tuple
-	(*TupleFilter)(nil),               // 34: pemba.v1.TupleFilter
-	(*PermissionImpact)(nil),          // 35: pemba.v1.PermissionImpact
-	(*Reason_Unknown)(nil),            // 36: pemba.v1.Reason.Unknown
-	(*Object)(nil),                    // 37: pemba.v1.Object
-	(*Subject)(nil),                   // 38: pemba.v1.Subject
-	(*Consistency)(nil),               // 39: pemba.v1.Consistency
-	(*TupleDifference)(nil),           // 40: pemba.v1.TupleDifference
-	(*Constraints)(nil),               // 41: pemba.v1.Constraints
-	(*ReplicateRequest)(nil),          // 42: pemba.v1.ReplicateRequest
-	(*ReadIndexRequest)(nil),          // 43: pemba.v1.ReadIndexRequest
-	(*ReplicateResponse)(nil),         // 44: pemba.v1.ReplicateResponse
-	(*ReadIndexResponse)(nil),         // 45: pemba.v1.ReadIndexResponse
+	(*DeleteObjectRequest)(nil),       // 21: pemba.v1.DeleteObjectRequest
+	(*DeleteObjectResponse)(nil),      // 22: pemba.v1.DeleteObjectResponse
+	(*ImportRequest)(nil),             // 23: pemba.v1.ImportRequest
+	(*ImportStart)(nil),               // 24: pemba.v1.ImportStart
+	(*ImportBatch)(nil),               // 25: pemba.v1.ImportBatch
+	(*ImportResponse)(nil),            // 26: pemba.v1.ImportResponse
+	(*ExportRequest)(nil),             // 27: pemba.v1.ExportRequest
+	(*ExportResponse)(nil),            // 28: pemba.v1.ExportResponse
+	(*WatchRequest)(nil),              // 29: pemba.v1.WatchRequest
+	(*WatchResponse)(nil),             // 30: pemba.v1.WatchResponse
+	(*TupleChange)(nil),               // 31: pemba.v1.TupleChange
+	(*Precondition_Allowed)(nil),      // 32: pemba.v1.Precondition.Allowed
+	(*Precondition_RowUnchanged)(nil), // 33: pemba.v1.Precondition.RowUnchanged
+	(*SyncFence)(nil),                 // 34: pemba.v1.SyncFence
+	(*Tuple)(nil),                     // 35: pemba.v1.Tuple
+	(*TupleFilter)(nil),               // 36: pemba.v1.TupleFilter
+	(*PermissionImpact)(nil),          // 37: pemba.v1.PermissionImpact
+	(*Reason_Unknown)(nil),            // 38: pemba.v1.Reason.Unknown
+	(*Object)(nil),                    // 39: pemba.v1.Object
+	(*Subject)(nil),                   // 40: pemba.v1.Subject
+	(*Consistency)(nil),               // 41: pemba.v1.Consistency
+	(*TupleDifference)(nil),           // 42: pemba.v1.TupleDifference
+	(*KeptTuple)(nil),                 // 43: pemba.v1.KeptTuple
+	(*Constraints)(nil),               // 44: pemba.v1.Constraints
+	(*ReplicateRequest)(nil),          // 45: pemba.v1.ReplicateRequest
+	(*ReadIndexRequest)(nil),          // 46: pemba.v1.ReadIndexRequest
+	(*ReplicateResponse)(nil),         // 47: pemba.v1.ReplicateResponse
+	(*ReadIndexResponse)(nil),         // 48: pemba.v1.ReadIndexResponse
 }
 var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteRequest.updates:type_name -> pemba.v1.Update
 	4,  // 1: pemba.v1.WriteRequest.preconditions:type_name -> pemba.v1.Precondition
-	32, // 2: pemba.v1.WriteRequest.sync:type_name -> pemba.v1.SyncFence
+	34, // 2: pemba.v1.WriteRequest.sync:type_name -> pemba.v1.SyncFence
 	0,  // 3: pemba.v1.Update.operation:type_name -> pemba.v1.Update.Operation
-	33, // 4: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
-	34, // 5: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
-	34, // 6: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
-	31, // 7: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
-	30, // 8: pemba.v1.Precondition.allowed:type_name -> pemba.v1.Precondition.Allowed
+	35, // 4: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
+	36, // 5: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
+	36, // 6: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
+	33, // 7: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
+	32, // 8: pemba.v1.Precondition.allowed:type_name -> pemba.v1.Precondition.Allowed
 	6,  // 9: pemba.v1.WriteResponse.counts:type_name -> pemba.v1.WriteCounts
 	3,  // 10: pemba.v1.PreviewWriteRequest.updates:type_name -> pemba.v1.Update
-	35, // 11: pemba.v1.PreviewWriteResponse.permissions:type_name -> pemba.v1.PermissionImpact
+	37, // 11: pemba.v1.PreviewWriteResponse.permissions:type_name -> pemba.v1.PermissionImpact
 	9,  // 12: pemba.v1.PreviewWriteResponse.kept:type_name -> pemba.v1.KeptAccess
-	36, // 13: pemba.v1.PreviewWriteResponse.unknown:type_name -> pemba.v1.Reason.Unknown
-	37, // 14: pemba.v1.KeptAccess.object:type_name -> pemba.v1.Object
-	38, // 15: pemba.v1.KeptAccess.subject:type_name -> pemba.v1.Subject
-	39, // 16: pemba.v1.CompleteIdRequest.consistency:type_name -> pemba.v1.Consistency
-	37, // 17: pemba.v1.CompleteIdResponse.objects:type_name -> pemba.v1.Object
+	38, // 13: pemba.v1.PreviewWriteResponse.unknown:type_name -> pemba.v1.Reason.Unknown
+	39, // 14: pemba.v1.KeptAccess.object:type_name -> pemba.v1.Object
+	40, // 15: pemba.v1.KeptAccess.subject:type_name -> pemba.v1.Subject
+	41, // 16: pemba.v1.CompleteIdRequest.consistency:type_name -> pemba.v1.Consistency
+	39, // 17: pemba.v1.CompleteIdResponse.objects:type_name -> pemba.v1.Object
 	3,  // 18: pemba.v1.OrderUpdatesRequest.updates:type_name -> pemba.v1.Update
 	14, // 19: pemba.v1.OrderUpdatesResponse.updates:type_name -> pemba.v1.OrderedUpdate
-	34, // 20: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
-	40, // 21: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
-	34, // 22: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
-	39, // 23: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
-	33, // 24: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
-	34, // 25: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
-	22, // 26: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
-	23, // 27: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
-	33, // 28: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
-	6,  // 29: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
-	39, // 30: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
-	34, // 31: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
-	33, // 32: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
-	41, // 33: pemba.v1.ExportResponse.constraints:type_name -> pemba.v1.Constraints
-	34, // 34: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
-	29, // 35: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
-	1,  // 36: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
-	33, // 37: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
-	37, // 38: pemba.v1.Precondition.Allowed.object:type_name -> pemba.v1.Object
-	38, // 39: pemba.v1.Precondition.Allowed.subject:type_name -> pemba.v1.Subject
-	33, // 40: pemba.v1.Precondition.Allowed.contextual_tuples:type_name -> pemba.v1.Tuple
-	37, // 41: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
-	2,  // 42: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
-	7,  // 43: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
-	10, // 44: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
-	17, // 45: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
-	19, // 46: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
-	21, // 47: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
-	12, // 48: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
-	15, // 49: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
-	25, // 50: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
-	27, // 51: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
-	42, // 52: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
-	43, // 53: pemba.v1.TupleService.ReadIndex:input_type -> pemba.v1.ReadIndexRequest
-	5,  // 54: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
-	8,  // 55: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
-	11, // 56: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
-	18, // 57: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
-	20, // 58: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
-	24, // 59: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
-	13, // 60: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
-	16, // 61: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
-	26, // 62: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
-	28, // 63: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
-	44, // 64: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
-	45, // 65: pemba.v1.TupleService.ReadIndex:output_type -> pemba.v1.ReadIndexResponse
-	54, // [54:66] is the sub-list for method output_type
-	42, // [42:54] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	36, // 20: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
+	42, // 21: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
+	36, // 22: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
+	41, // 23: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
+	35, // 24: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
+	36, // 25: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
+	39, // 26: pemba.v1.DeleteObjectRequest.object:type_name -> pemba.v1.Object
+	35, // 27: pemba.v1.DeleteObjectResponse.deleted:type_name -> pemba.v1.Tuple
+	43, // 28: pemba.v1.DeleteObjectResponse.kept:type_name -> pemba.v1.KeptTuple
+	24, // 29: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
+	25, // 30: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
+	35, // 31: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
+	6,  // 32: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
+	41, // 33: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
+	36, // 34: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
+	35, // 35: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
+	44, // 36: pemba.v1.ExportResponse.constraints:type_name -> pemba.v1.Constraints
+	36, // 37: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
+	31, // 38: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
+	1,  // 39: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
+	35, // 40: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
+	39, // 41: pemba.v1.Precondition.Allowed.object:type_name -> pemba.v1.Object
+	40, // 42: pemba.v1.Precondition.Allowed.subject:type_name -> pemba.v1.Subject
+	35, // 43: pemba.v1.Precondition.Allowed.contextual_tuples:type_name -> pemba.v1.Tuple
+	39, // 44: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
+	2,  // 45: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
+	7,  // 46: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
+	10, // 47: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
+	17, // 48: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
+	19, // 49: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
+	21, // 50: pemba.v1.TupleService.DeleteObject:input_type -> pemba.v1.DeleteObjectRequest
+	23, // 51: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
+	12, // 52: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
+	15, // 53: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
+	27, // 54: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
+	29, // 55: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
+	45, // 56: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
+	46, // 57: pemba.v1.TupleService.ReadIndex:input_type -> pemba.v1.ReadIndexRequest
+	5,  // 58: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
+	8,  // 59: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
+	11, // 60: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
+	18, // 61: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
+	20, // 62: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
+	22, // 63: pemba.v1.TupleService.DeleteObject:output_type -> pemba.v1.DeleteObjectResponse
+	26, // 64: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
+	13, // 65: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
+	16, // 66: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
+	28, // 67: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
+	30, // 68: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
+	47, // 69: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
+	48, // 70: pemba.v1.TupleService.ReadIndex:output_type -> pemba.v1.ReadIndexResponse
+	58, // [58:71] is the sub-list for method output_type
+	45, // [45:58] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tuple_service_proto_init() }
@@ -2880,7 +3037,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 		(*Precondition_UpdatesUnchanged)(nil),
 		(*Precondition_Allowed_)(nil),
 	}
-	file_pemba_v1_tuple_service_proto_msgTypes[19].OneofWrappers = []any{
+	file_pemba_v1_tuple_service_proto_msgTypes[21].OneofWrappers = []any{
 		(*ImportRequest_Start)(nil),
 		(*ImportRequest_Batch)(nil),
 	}
@@ -2890,7 +3047,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tuple_service_proto_rawDesc), len(file_pemba_v1_tuple_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   30,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -24,6 +24,7 @@ const (
 	TupleService_CompleteId_FullMethodName     = "/pemba.v1.TupleService/CompleteId"
 	TupleService_Read_FullMethodName           = "/pemba.v1.TupleService/Read"
 	TupleService_DeleteMatching_FullMethodName = "/pemba.v1.TupleService/DeleteMatching"
+	TupleService_DeleteObject_FullMethodName   = "/pemba.v1.TupleService/DeleteObject"
 	TupleService_Import_FullMethodName         = "/pemba.v1.TupleService/Import"
 	TupleService_OrderUpdates_FullMethodName   = "/pemba.v1.TupleService/OrderUpdates"
 	TupleService_ReadChanges_FullMethodName    = "/pemba.v1.TupleService/ReadChanges"
@@ -60,6 +61,13 @@ type TupleServiceClient interface {
 	// write. After a failure, repeat the call to continue.
 	// Tuples that are written during the deletion may also be deleted.
 	DeleteMatching(ctx context.Context, in *DeleteMatchingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteMatchingResponse], error)
+	// DeleteObject deletes the tuples that have an object as their object or in their subject,
+	// including its usersets. It keeps and reports managed tuples, bans of the object from other
+	// objects, and every tuple whose deletion may grant somebody access. Up to 10,000 tuples are
+	// deleted atomically. If more writes are needed and one of them might grant access, the call fails
+	// with the reason NOT_ATOMIC before the first. It is safe to retry, and an object without tuples is
+	// not an error.
+	DeleteObject(ctx context.Context, in *DeleteObjectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteObjectResponse], error)
 	// Import writes batches of tuples one after the other, each atomically. Existing tuples are
 	// replaced. Each batch has a sequence number, and the responses report the last one that is
 	// durable. If the import has an ID, another call can resume it after that batch.
@@ -170,9 +178,28 @@ func (c *tupleServiceClient) DeleteMatching(ctx context.Context, in *DeleteMatch
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TupleService_DeleteMatchingClient = grpc.ServerStreamingClient[DeleteMatchingResponse]
 
+func (c *tupleServiceClient) DeleteObject(ctx context.Context, in *DeleteObjectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteObjectResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[2], TupleService_DeleteObject_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[DeleteObjectRequest, DeleteObjectResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type TupleService_DeleteObjectClient = grpc.ServerStreamingClient[DeleteObjectResponse]
+
 func (c *tupleServiceClient) Import(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ImportRequest, ImportResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[2], TupleService_Import_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[3], TupleService_Import_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -195,7 +222,7 @@ func (c *tupleServiceClient) OrderUpdates(ctx context.Context, in *OrderUpdatesR
 
 func (c *tupleServiceClient) ReadChanges(ctx context.Context, in *ReadChangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadChangesResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[3], TupleService_ReadChanges_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[4], TupleService_ReadChanges_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -214,7 +241,7 @@ type TupleService_ReadChangesClient = grpc.ServerStreamingClient[ReadChangesResp
 
 func (c *tupleServiceClient) Export(ctx context.Context, in *ExportRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[4], TupleService_Export_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[5], TupleService_Export_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -233,7 +260,7 @@ type TupleService_ExportClient = grpc.ServerStreamingClient[ExportResponse]
 
 func (c *tupleServiceClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[5], TupleService_Watch_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[6], TupleService_Watch_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -252,7 +279,7 @@ type TupleService_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 
 func (c *tupleServiceClient) Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[6], TupleService_Replicate_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[7], TupleService_Replicate_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -300,6 +327,13 @@ type TupleServiceServer interface {
 	// write. After a failure, repeat the call to continue.
 	// Tuples that are written during the deletion may also be deleted.
 	DeleteMatching(*DeleteMatchingRequest, grpc.ServerStreamingServer[DeleteMatchingResponse]) error
+	// DeleteObject deletes the tuples that have an object as their object or in their subject,
+	// including its usersets. It keeps and reports managed tuples, bans of the object from other
+	// objects, and every tuple whose deletion may grant somebody access. Up to 10,000 tuples are
+	// deleted atomically. If more writes are needed and one of them might grant access, the call fails
+	// with the reason NOT_ATOMIC before the first. It is safe to retry, and an object without tuples is
+	// not an error.
+	DeleteObject(*DeleteObjectRequest, grpc.ServerStreamingServer[DeleteObjectResponse]) error
 	// Import writes batches of tuples one after the other, each atomically. Existing tuples are
 	// replaced. Each batch has a sequence number, and the responses report the last one that is
 	// durable. If the import has an ID, another call can resume it after that batch.
@@ -356,6 +390,9 @@ func (UnimplementedTupleServiceServer) Read(*ReadRequest, grpc.ServerStreamingSe
 }
 func (UnimplementedTupleServiceServer) DeleteMatching(*DeleteMatchingRequest, grpc.ServerStreamingServer[DeleteMatchingResponse]) error {
 	return status.Error(codes.Unimplemented, "method DeleteMatching not implemented")
+}
+func (UnimplementedTupleServiceServer) DeleteObject(*DeleteObjectRequest, grpc.ServerStreamingServer[DeleteObjectResponse]) error {
+	return status.Error(codes.Unimplemented, "method DeleteObject not implemented")
 }
 func (UnimplementedTupleServiceServer) Import(grpc.BidiStreamingServer[ImportRequest, ImportResponse]) error {
 	return status.Error(codes.Unimplemented, "method Import not implemented")
@@ -474,6 +511,17 @@ func _TupleService_DeleteMatching_Handler(srv interface{}, stream grpc.ServerStr
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TupleService_DeleteMatchingServer = grpc.ServerStreamingServer[DeleteMatchingResponse]
+
+func _TupleService_DeleteObject_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(DeleteObjectRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(TupleServiceServer).DeleteObject(m, &grpc.GenericServerStream[DeleteObjectRequest, DeleteObjectResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type TupleService_DeleteObjectServer = grpc.ServerStreamingServer[DeleteObjectResponse]
 
 func _TupleService_Import_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(TupleServiceServer).Import(&grpc.GenericServerStream[ImportRequest, ImportResponse]{ServerStream: stream})
@@ -595,6 +643,11 @@ var TupleService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "DeleteMatching",
 			Handler:       _TupleService_DeleteMatching_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "DeleteObject",
+			Handler:       _TupleService_DeleteObject_Handler,
 			ServerStreams: true,
 		},
 		{

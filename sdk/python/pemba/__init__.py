@@ -7,6 +7,7 @@ from ._model import (
     Answer, AtLeast, BatchAnswer, Candidates, Caveat, Change, Check, Consistency, Context, Decision, Deletion, Exactly, Explanation, Filter,
     ListedSubject, Object, ObjectQuery, Result, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
 )
+from ._removal import Access, KeptTuple, Offboarding, Removal
 from ._search import RowQuery, SearchPage
 from .reasons import Reason
 
@@ -14,4 +15,5 @@ __all__ = [
     "Answer", "AsyncClient", "AtLeast", "BatchAnswer", "Candidates", "Caveat", "Change", "Check", "Client", "Code", "Consistency", "Context", "Decision",
     "Deletion", "Exactly", "Explanation", "Filter", "ListedSubject", "Object", "ObjectQuery", "PembaError", "Reason", "Result", "Revision", "RowQuery",
     "SearchPage", "Subject", "SubjectQuery", "Tuple", "WriteResult", "is_valid_id",
+    "Access", "KeptTuple", "Offboarding", "Removal",
 ]

@@ -21,6 +21,7 @@ from ._model import (
     UNSET, Answer, AtLeast, BatchAnswer, Candidates, Change, Check, Consistency, Context, Deletion, Exactly, Explanation, Filter, ListedSubject,
     Object, ObjectQuery, Result, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
 )
+from ._removal import Offboarding, Removal, decode_offboarding, decode_removal
 from ._search import Row, RowQuery, SearchPage, fill
 from ._tokens import WriteTokens
 from ._transport import Call, Key, Repeat, Transport
@@ -56,7 +57,7 @@ class AsyncClient:
         insecure: Allows sending the key without TLS to another machine.
         tenant: The tenant of calls that name none.
         timeout: Limits a whole call, and the time that a list waits for more results, in seconds. The default is 5, but 20 for
-            delete_matching and 60 for review.
+            delete_matching and 60 for review, offboard and delete_object.
         read_your_writes: Makes reads without a consistency include all acknowledged writes of this client. If the cluster has lost one of
             them, one read fails with OLD_INCARNATION, FOREIGN_TOKEN or TOKEN_AHEAD. Repeat the recent writes then.
     """
@@ -381,6 +382,42 @@ class AsyncClient:
             if call.may_have_applied:
                 raise unknown_outcome(error, "repeat the deletion to delete the rest") from error
             raise
+
+    async def delete_object(
+        self, object: Object, *, allow_access_gain: bool = False, dry_run: bool = False, reason: str = "", tenant: str = UNSET, headers: Headers | None = None,
+    ) -> Removal:
+        """Deletes the tuples on both sides of an object, including its usersets. It needs the scopes read and write.
+
+        It keeps and reports managed tuples and, unless allow_access_gain is set, those whose deletion may lift a ban. A dry run writes nothing.
+        After UNKNOWN_OUTCOME or PARTLY_DELETED, call it again. NOT_ATOMIC means that no safe order of several writes was found.
+        """
+        if getattr(object, "relation", ""):
+            raise TypeError("delete_object takes an object, not a userset; use offboard to delete only the tuples of a userset")
+        request = {"object": codec.encode_object(object), "allowAccessGain": allow_access_gain, "dryRun": dry_run}
+        parts = await self._remove("TupleService/DeleteObject", request, reason, tenant, headers)
+        return decode_removal(parts, parts[-1]["token"])
+
+    async def offboard(self, subject: Subject, *, reason: str = "", tenant: str = UNSET, headers: Headers | None = None) -> Offboarding:
+        """Deletes the tuples whose subject is exactly the given one, and reports the access that remains. It needs the scopes check, read and write.
+
+        It keeps managed tuples, bans, and tuples whose deletion may grant access. After an error, it is safe to call it again.
+        """
+        parts = await self._remove("ReviewService/Offboard", {"subject": codec.encode_subject(subject), "skipPreview": True}, reason, tenant, headers)
+        return decode_offboarding([part["offboarding"] for part in parts], parts[-1]["token"])
+
+    async def _remove(self, method: str, request: Message, reason: str, tenant: str, headers: Headers | None) -> list[Any]:
+        """Returns all messages of a removal. The last one has a token."""
+        call = self._call(method, tenant, headers, reason=reason, timeout=self._timeout or _REVIEW_TIMEOUT, repeat="once")
+        try:
+            parts = [part async for part in self._transport.stream(call, lambda: request | {"tenant": call.tenant})]
+            if not parts or not parts[-1].get("token"):
+                raise ended_early()
+        except PembaError as error:
+            if call.may_have_applied:
+                raise unknown_outcome(error, "repeat the deletion to delete the rest") from error
+            raise
+        self._record(call, parts[-1]["token"])
+        return parts
 
     async def watch(
         self, *, after: str | None = None, filter: Filter | None = None, heartbeats: bool = False, tenant: str = UNSET, headers: Headers | None = None,

@@ -158,6 +158,12 @@ class DeleteMatchingResponse(TypedDict):
     unsafeRelations: list[str]
 
 
+class DeleteObjectResponse(TypedDict):
+    deleted: list[Tuple]
+    kept: list[KeptTuple]
+    token: str
+
+
 class DeleteTenantResponse(TypedDict):
     pass
 
@@ -516,6 +522,7 @@ class ObjectTypeSubjectKind(TypedDict):
 
 class OffboardResponse(TypedDict):
     offboarding: NotRequired[Offboarding]
+    token: str
 
 
 class Offboarding(TypedDict):
@@ -1061,7 +1068,7 @@ METHODS = {
     "PermissionService/Explain": Method(True, False, "check.tenant", "check.consistency", ""),
     "ReviewService/Review": Method(True, True, "tenant", "consistency", ""),
     "ReviewService/PreviewOffboarding": Method(True, True, "tenant", "", ""),
-    "ReviewService/Offboard": Method(False, True, "tenant", "", "offboarding.remaining.token"),
+    "ReviewService/Offboard": Method(False, True, "tenant", "", "token"),
     "SchemaService/WriteSchema": Method(False, False, "tenant", "", "token"),
     "SchemaService/ReadSchema": Method(True, False, "tenant", "consistency", ""),
     "SchemaService/DescribeSchema": Method(True, False, "tenant", "consistency", ""),
@@ -1088,6 +1095,7 @@ METHODS = {
     "TupleService/CompleteId": Method(True, False, "tenant", "consistency", ""),
     "TupleService/Read": Method(True, True, "tenant", "consistency", ""),
     "TupleService/DeleteMatching": Method(False, True, "tenant", "", "token"),
+    "TupleService/DeleteObject": Method(False, True, "tenant", "", "token"),
     "TupleService/OrderUpdates": Method(True, False, "tenant", "", ""),
     "TupleService/ReadChanges": Method(True, True, "tenant", "", ""),
     "TupleService/Export": Method(True, True, "tenant", "consistency", ""),

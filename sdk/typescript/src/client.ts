@@ -4,6 +4,7 @@ import { encodeRequest, findMethod, lookUp, withField } from "./general.js";
 import { addHeaders, type CallHeaders } from "./headers.js";
 import { sendWithFetch, type Send } from "./http.js";
 import { Merger } from "./merge.js";
+import { decodeOffboarding, decodeRemoval, type Offboarding, type Removal } from "./removal.js";
 import * as model from "./model.js";
 import type { Answer, Check, Consistency, Filter, ObjectQuery, PermissionQuery, Result, ReviewQuery, SubjectQuery, Tuple } from "./model.js";
 import type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
@@ -17,7 +18,7 @@ const DEFAULT_TIMEOUT_MS = 5000;
 /** How long a watch or a deletion waits for a message by default. A watch gets one at least every five seconds. */
 const IDLE_TIMEOUT_MS = 20_000;
 
-/** The default for a review. A node may work on it for 20 seconds, and an attempt gets half of the time. */
+/** The default for a review or a removal. A node may work on a review for 20 seconds, and an attempt gets half of the time. */
 const REVIEW_TIMEOUT_MS = 60_000;
 
 /** Where the result of a read has its token: in a response, in an explanation, or in an opened stream. */
@@ -349,6 +350,46 @@ export class Client {
         if (last?.complete) return { deleted, token: last.token };
         if (!Number(last?.deleted)) throw endedEarly();
       }
+    } catch (error) {
+      throw error instanceof PembaError && call.mayHaveApplied ? unknownOutcome(error, "repeat the deletion to delete the rest") : error;
+    }
+  }
+
+  /**
+   * Deletes the tuples on both sides of an object, including its usersets. It keeps and reports managed tuples and, unless
+   * allowAccessGain is set, those whose deletion may lift a ban. A dry run writes nothing. It needs the scopes read and write.
+   * After UNKNOWN_OUTCOME or PARTLY_DELETED, call it again. NOT_ATOMIC means that no safe order of several writes was found.
+   */
+  async deleteObject(
+    object: model.ObjectRef,
+    { allowAccessGain, dryRun, ...options }: CallOptions & { allowAccessGain?: boolean; dryRun?: boolean; reason?: string } = {},
+  ): Promise<Removal> {
+    const request = { object: model.encodeObject(object), allowAccessGain, dryRun };
+    const { parts, token } = await this.#remove<wire.DeleteObjectResponse>("TupleService/DeleteObject", request, options);
+    return decodeRemoval(parts, token);
+  }
+
+  /**
+   * Deletes the tuples whose subject is exactly the given one, and reports the access that remains. It keeps managed tuples, bans,
+   * and tuples whose deletion may grant access. It needs the scopes check, read and write. After an error, it is safe to call it again.
+   */
+  async offboard(subject: Subject, options: CallOptions & { reason?: string } = {}): Promise<Offboarding> {
+    const request = { subject: model.encodeSubject(subject), skipPreview: true };
+    const { parts, token } = await this.#remove<wire.OffboardResponse>("ReviewService/Offboard", request, options);
+    return decodeOffboarding(parts.flatMap((part) => part.offboarding ?? []), token);
+  }
+
+  /** Returns all messages of a removal, and the token that marks the last one. */
+  async #remove<Part extends { token: string }>(method: string, request: object, { reason, ...options }: CallOptions & { reason?: string }) {
+    const timeoutMs = options.timeoutMs ?? this.#timeoutMs ?? REVIEW_TIMEOUT_MS;
+    const call: Call = { ...this.#call(method, { ...options, timeoutMs }, reason), repeat: "once" };
+    try {
+      const parts: Part[] = [];
+      for await (const part of this.#transport.stream<Part>(call, { ...request, tenant: call.tenant })) parts.push(part);
+      const token = parts.at(-1)?.token;
+      if (!token) throw endedEarly();
+      this.#tokens?.record(call.tenant, token);
+      return { parts, token };
     } catch (error) {
       throw error instanceof PembaError && call.mayHaveApplied ? unknownOutcome(error, "repeat the deletion to delete the rest") : error;
     }

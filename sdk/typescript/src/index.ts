@@ -12,6 +12,7 @@ export type {
 } from "./model.js";
 export type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
 export type { Reason } from "./reasons.js";
+export type { Access, KeptTuple, Offboarding, Removal } from "./removal.js";
 export type { Candidates, RowQuery, SearchOptions, SearchPage } from "./search.js";
 export type { Key } from "./transport.js";
 export type { wire };

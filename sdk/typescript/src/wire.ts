@@ -148,6 +148,12 @@ export interface DeleteMatchingResponse {
   unsafeRelations: string[];
 }
 
+export interface DeleteObjectResponse {
+  deleted: Tuple[];
+  kept: KeptTuple[];
+  token: string;
+}
+
 export interface DeleteTenantResponse {
 }
 
@@ -494,6 +500,7 @@ export interface ObjectTypeSubjectKind {
 
 export interface OffboardResponse {
   offboarding?: Offboarding;
+  token: string;
 }
 
 export interface Offboarding {
@@ -1024,7 +1031,7 @@ export const METHODS = {
   "PermissionService/Explain": { onlyReads: true, streams: false, tenant: "check.tenant", consistency: "check.consistency", token: "" },
   "ReviewService/Review": { onlyReads: true, streams: true, tenant: "tenant", consistency: "consistency", token: "" },
   "ReviewService/PreviewOffboarding": { onlyReads: true, streams: true, tenant: "tenant", consistency: "", token: "" },
-  "ReviewService/Offboard": { onlyReads: false, streams: true, tenant: "tenant", consistency: "", token: "offboarding.remaining.token" },
+  "ReviewService/Offboard": { onlyReads: false, streams: true, tenant: "tenant", consistency: "", token: "token" },
   "SchemaService/WriteSchema": { onlyReads: false, streams: false, tenant: "tenant", consistency: "", token: "token" },
   "SchemaService/ReadSchema": { onlyReads: true, streams: false, tenant: "tenant", consistency: "consistency", token: "" },
   "SchemaService/DescribeSchema": { onlyReads: true, streams: false, tenant: "tenant", consistency: "consistency", token: "" },
@@ -1051,6 +1058,7 @@ export const METHODS = {
   "TupleService/CompleteId": { onlyReads: true, streams: false, tenant: "tenant", consistency: "consistency", token: "" },
   "TupleService/Read": { onlyReads: true, streams: true, tenant: "tenant", consistency: "consistency", token: "" },
   "TupleService/DeleteMatching": { onlyReads: false, streams: true, tenant: "tenant", consistency: "", token: "token" },
+  "TupleService/DeleteObject": { onlyReads: false, streams: true, tenant: "tenant", consistency: "", token: "token" },
   "TupleService/OrderUpdates": { onlyReads: true, streams: false, tenant: "tenant", consistency: "", token: "" },
   "TupleService/ReadChanges": { onlyReads: true, streams: true, tenant: "tenant", consistency: "", token: "" },
   "TupleService/Export": { onlyReads: true, streams: true, tenant: "tenant", consistency: "consistency", token: "" },
@@ -1107,6 +1115,7 @@ export interface Responses {
   "TupleService/CompleteId": CompleteIdResponse;
   "TupleService/Read": ReadResponse;
   "TupleService/DeleteMatching": DeleteMatchingResponse;
+  "TupleService/DeleteObject": DeleteObjectResponse;
   "TupleService/OrderUpdates": OrderUpdatesResponse;
   "TupleService/ReadChanges": ReadChangesResponse;
   "TupleService/Export": ExportResponse;

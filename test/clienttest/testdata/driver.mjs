@@ -9,6 +9,7 @@ let client;
 let edgeConfig = {};
 const traceparent = new AsyncLocalStorage();
 const userOf = (id) => ({ type: "user", id });
+const removalText = ({ deleted, kept, token }) => `deleted=${deleted.map((t) => t.object.id)} kept=${kept.map((k) => k.tuple.object.id)} ${token}`;
 const documentOf = (id) => ({ type: "document", id });
 const checkOf = (user, text) => ({ object: documentOf(text.split("/")[0]), permission: text.split("/")[1], subject: userOf(user) });
 const viewer = (document, user) => ({ object: documentOf(document), relation: "viewer", subject: userOf(user) });
@@ -82,6 +83,12 @@ const commands = {
   async purge(id) {
     const { deleted, token } = await client.deleteMatching(id ? documentOf(id) : { type: "document" });
     return `-${deleted} ${token}`;
+  },
+  remove: async (type, id, mode) => removalText(await client.deleteObject({ type, id }, { dryRun: mode === "dry", allowAccessGain: mode === "gain" })),
+  async offboard(user) {
+    const o = await client.offboard(userOf(user));
+    const text = (access) => `${access.object.id}/${access.permission}`;
+    return `remaining=${o.remaining.map(text)} orphans=${o.orphans.map(text)} ${o.complete ? "complete" : "truncated"} ${removalText(o)}`;
   },
   objects: (user) => sorted(client.listObjects({ type: "document", permission: "view", subject: userOf(user) }), (id) => id),
   subjects: (id) => sorted(client.listSubjects({ object: documentOf(id), permission: "view", subjectType: "user" }), (s) => `${s.id}=${s.decision}`),

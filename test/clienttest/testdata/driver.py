@@ -55,6 +55,10 @@ def check_of(user, text, context=None):
     return Check(Object("document", document), permission, Subject("user", user), context)
 
 
+def removal_text(r):
+    return f"deleted={','.join(t.object.id for t in r.deleted)} kept={','.join(k.tuple.object.id for k in r.kept)} {r.token}"
+
+
 class Driver:
     edge_config = {}
 
@@ -126,6 +130,14 @@ class Driver:
     def purge(self, id=None):
         deletion = wait(self.client.delete_matching(Filter(type="document", id=id) if id else Filter(type="document")))
         return f"-{deletion.deleted} {deletion.token}"
+
+    def remove(self, type, id, mode):
+        return removal_text(wait(self.client.delete_object(Object(type, id), dry_run=mode == "dry", allow_access_gain=mode == "gain")))
+
+    def offboard(self, user):
+        o = wait(self.client.offboard(Subject("user", user)))
+        remaining, orphans = (",".join(f"{a.object.id}/{a.permission}" for a in accesses) for accesses in (o.remaining, o.orphans))
+        return f"remaining={remaining} orphans={orphans} {'complete' if o.complete else 'truncated'} {removal_text(o)}"
 
     def objects(self, user):
         return " ".join(sorted(take(self.client.list_objects(ObjectQuery("document", "view", Subject("user", user))))))

@@ -28,6 +28,7 @@ func newTupleOffboardCommand(env *cli.Env) *cobra.Command {
 		Short: "Delete the tuples of a subject without giving anybody access; list what remains",
 		Long: `Delete the tuples whose subject is exactly SUBJECT. The command shows a preview and asks before
 it writes. If the schema or the tuples to delete change after the preview, nothing is deleted.
+To delete a group or another object with all its tuples, use "pemba tuple delete --object".
 
 It keeps bans, the tuples that a sync manages, and every tuple whose deletion may give somebody
 access, such as the membership in a group that is banned from a public document. It lists them,

@@ -1,0 +1,78 @@
+package authz
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// requireRelation returns an error if f names a permission in place of a relation. Such a filter would match nothing, so
+// a deletion would revoke nothing, and the precondition "not banned" would always hold.
+func requireRelation(g *graph.Graph, f tuple.Filter) *Error {
+	if err := g.Schema().CheckFilterRelation(f); err != nil {
+		return tupleError(err)
+	}
+	return nil
+}
+
+// requireRelations applies requireRelation to the filter and the selection of r. It accepts a permission that still has
+// tuples, as in a store whose older model had a relation with that name.
+func (r *Reading) requireRelations(ctx context.Context) error {
+	defer r.task.release()
+	for _, relation := range append([]string{r.filter.Relation}, r.selection.Relations...) {
+		f := tuple.Filter{Type: r.filter.Type, Relation: relation}
+		refusal := requireRelation(r.page.graph, f)
+		if refusal == nil {
+			continue
+		}
+		hasOrphans := false
+		err := r.page.view.Scan(f, nil, r.task.pauser(ctx), func(tuple.Tuple) bool {
+			hasOrphans = true
+			return false
+		})
+		if !hasOrphans {
+			return cmp.Or(err, error(refusal))
+		}
+	}
+	return nil
+}
+
+// checkPreconditionNames returns an error unless the tuples that p selects belong to a relation of the schema.
+func checkPreconditionNames(g *graph.Graph, p *Precondition) *Error {
+	switch p.Kind {
+	case TuplesMatch, TuplesAbsent:
+		return requireRelation(g, p.Filter)
+	case RowUnchanged:
+		f := tuple.Filter{Type: p.Object.Type, Relation: p.Relation}
+		err := cmp.Or(checkFilter(g, f), requireRelation(g, f))
+		if err != nil {
+			err.Field = "row_unchanged"
+		}
+		return err
+	}
+	return nil
+}
+
+// checkReadFilter validates the filter of a read. In a store, the filter may use names that the schema
+// lacks, because a store may have tuples that only an older model allows.
+func checkReadFilter(v store.View, g *graph.Graph, f tuple.Filter) *Error {
+	if isStore(v) && f.Validate() == nil {
+		return nil
+	}
+	return checkFilter(g, f)
+}
+
+// checkFilter refuses filters with names that the schema does not have.
+func checkFilter(g *graph.Graph, f tuple.Filter) *Error {
+	err := f.Validate()
+	if err == nil {
+		err = g.Schema().CheckFilter(f)
+	}
+	if err == nil {
+		return nil
+	}
+	return questionError(err)
+}

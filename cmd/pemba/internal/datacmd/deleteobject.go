@@ -1,0 +1,79 @@
+package datacmd
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// minObjectTimeout leaves a server enough time to plan the deletion of a large object.
+const minObjectTimeout = 2 * time.Minute
+
+// objectDeletion is "pemba tuple delete --object" with its flags.
+type objectDeletion struct {
+	env             *cli.Env
+	objectText      string
+	allowAccessGain bool
+}
+
+// run deletes the object. It returns the exit status as an error if tuples are kept.
+func (d *objectDeletion) run(ctx context.Context, s *cli.Servers, dryRun bool) error {
+	object, err := tuple.ParseObject(d.objectText)
+	if err != nil {
+		return err
+	}
+	result, err := s.DeleteObject(ctx, client.DeleteObjectRequest{
+		Object: object, AllowAccessGain: d.allowAccessGain, DryRun: dryRun, Timeout: max(s.Timeout, minObjectTimeout),
+	})
+	if err != nil {
+		return s.WrapError(err)
+	}
+	if len(result.Deleted)+len(result.Kept) == 0 {
+		cli.Warnf(d.env.Err, "%s appears in no tuple; unless it has been deleted before, check the ID and the tenant", object)
+	}
+	if d.env.JSON {
+		err = d.printJSON(result)
+	} else {
+		err = d.print(result, dryRun)
+	}
+	if err == nil && len(result.Kept) > 0 {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return err
+}
+
+func (d *objectDeletion) printJSON(result client.Removal) error {
+	deleted, kept := []string{}, []map[string]string{}
+	for _, t := range result.Deleted {
+		deleted = append(deleted, t.String())
+	}
+	for _, k := range result.Kept {
+		kept = append(kept, map[string]string{"tuple": k.Tuple.String(), "why": k.Why})
+	}
+	return cli.PrintJSON(d.env.Out, map[string]any{"deleted": deleted, "kept": kept, "token": result.Token})
+}
+
+// print writes only the deleted tuples to standard output, so that "pemba tuple write -" can restore them.
+func (d *objectDeletion) print(result client.Removal, dryRun bool) error {
+	env := d.env
+	if err := printTuples(env.IO, bufio.NewWriter(env.Out), result.Deleted); err != nil {
+		return err
+	}
+	if dryRun {
+		fmt.Fprintf(env.Err, "would delete %s and keep %d\n", cli.TuplesText(len(result.Deleted)), len(result.Kept))
+	} else {
+		fmt.Fprintf(env.Err, "deleted %s and kept %d, at %s\n", cli.TuplesText(len(result.Deleted)), len(result.Kept), result.Token)
+	}
+	for _, k := range result.Kept {
+		fmt.Fprintf(env.Err, "  %s: %s\n", k.Tuple, k.Why)
+	}
+	if len(result.Kept) > 0 && !d.allowAccessGain {
+		fmt.Fprintln(env.Err, "note: a new object with this ID would inherit the kept tuples; --allow-access-gain deletes those that no sync manages")
+	}
+	return nil
+}
