@@ -217,11 +217,15 @@ func (c *call) admit() (ctx context.Context, err error) {
 	if c.method.Kind != KindCheck && !c.method.isBridge {
 		c.reason, err = reasonOf(c)
 	}
+	if err == nil && !c.protocol.hasTransport() {
+		// Calls with a transport wait in receiveSingle.
+		err = c.awaitSlot()
+	}
 	return ctx, err
 }
 
 // acquire takes the resources that the call needs before its request is read. These are the
-// connection, an open request and, for some kinds, a slot.
+// connection, an open request and, for some kinds, a slot. See also awaitSlot.
 func (c *call) acquire() error {
 	m := c.method
 	if c.protocol.isInner() {
@@ -247,7 +251,7 @@ func (c *call) acquire() error {
 			return err
 		}
 	}
-	if slots := c.pool.slots(m); slots != nil {
+	if slots := c.pool.slots(m); slots != nil && !c.isQueued() {
 		if err := c.take(slots, 1); err != nil {
 			return err
 		}

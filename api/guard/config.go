@@ -96,7 +96,7 @@ type Config struct {
 	// been sent. The default is 65,536.
 	MaxRequests int
 
-	// MaxReads limits open calls of KindRead. The default is 96.
+	// MaxReads limits running calls of KindRead. Further reads and lists of known callers wait. The default is 96.
 	MaxReads int
 
 	// MaxStreams limits open calls of KindLongStream. The default is 4,096.

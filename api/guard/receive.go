@@ -27,9 +27,17 @@ var errArrivalTimeout = &authz.Error{Reason: apierr.DeadlineExceeded, Message: "
 	Fix: "send the whole request without pauses"}
 
 // receiveSingle reads the request of a method that takes only one. The request's bytes count until the
-// handler returns.
+// handler returns. A read or a list then waits for its slot.
 func (c *call) receiveSingle(into any) error {
-	// A timer is expensive, so a known caller without a slot gets none here. Until a large message is
+	if err := c.receiveInTime(into); err != nil {
+		return err
+	}
+	return c.awaitSlot()
+}
+
+// receiveInTime reads the only request of a call, and aborts the call if that takes too long.
+func (c *call) receiveInTime(into any) error {
+	// A timer is expensive, so a known caller that needs no slot gets none here. Until a large message is
 	// announced, such a call holds only an open request.
 	if c.pool.slots(c.method) != nil || c.pool != c.server.pools.clients {
 		defer c.startArrivalTimer().Stop()

@@ -68,14 +68,6 @@ func drain(stream grpc.ServerStreamingClient[pembav1.ReadResponse]) error {
 func TestRead_StalledClientReleasesItsSlot(t *testing.T) {
 	f := wide(t)
 	stalled := f.startRead(t)
-	refused, err := f.tuples.Read(deadline(t), &pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc"}})
-	if err == nil {
-		err = drain(refused)
-	}
-	// The slot may be free again by now, if this test is slow.
-	if got := reason(err); err != nil && got != "TOO_MANY_READS" {
-		t.Fatal(err)
-	}
 	// The stalled Read fills its flow control window, and the server cuts it off. The client sees the error
 	// after it has read the messages that were already sent.
 	<-awaitFreeSlot(f)

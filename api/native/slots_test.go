@@ -1,9 +1,12 @@
 package native
 
 import (
+	"context"
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
@@ -44,4 +47,32 @@ func TestDeletions_NeedNoSlotForReads(t *testing.T) {
 	if got := used(s, guard.LimitReads); got != 1 {
 		t.Errorf("got %d open reads, want the stalled one", got)
 	}
+}
+
+func TestReads_WaitForASlot(t *testing.T) {
+	const burst = 100
+	f, s, stalled := withSlotTaken(t)
+	results := make(chan error, 2*burst)
+	abandoned, abandon := context.WithCancel(t.Context())
+	defer abandon()
+	for _, ctx := range []context.Context{abandoned, deadline(t)} {
+		for range burst {
+			go func() {
+				results <- firstError(f.tuples.Read(ctx, &pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc", Id: "0-0"}}))
+			}()
+		}
+	}
+	wantResults := func(want codes.Code) {
+		for range burst {
+			if err := <-results; status.Code(err) != want {
+				t.Fatalf("got %v, want %v", err, want)
+			}
+		}
+	}
+	harness.Eventually(t, "all reads wait", func() bool { return used(s, "requests") > 2*burst })
+	abandon()
+	wantResults(codes.Canceled)
+	harness.NoError(t, drain(stalled))
+	wantResults(codes.OK)
+	harness.Eventually(t, "the slot is free", func() bool { return used(s, guard.LimitReads) == 0 })
 }

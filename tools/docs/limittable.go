@@ -122,7 +122,7 @@ var limitSections = []struct {
 			{"open requests, until their responses are sent",
 				"{api/guard.defaultRequests}, or one for each {bytes api/guard.memoryPerRequest} of memory",
 				"`--memory-limit`", TooManyRequests},
-			{"open reads and lists", "{api/guard.defaultReads}", fixed, TooManyReads},
+			{"running reads and lists; further ones wait until their deadline", "{api/guard.defaultReads}", fixed, TooManyReads},
 			{"watches and other long streams",
 				"{api/guard.defaultStreams}, or one for each {bytes api/guard.memoryPerStream} of memory",
 				"`--memory-limit`", TooManyStreams},
