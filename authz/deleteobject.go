@@ -14,6 +14,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+const objectDeletionFix = "first delete the objects that refer to this one, or accept the risk with allow_access_gain (--allow-access-gain)"
+
 // A DeleteObjectRequest names the object whose tuples are to be deleted.
 type DeleteObjectRequest struct {
 	Object tuple.Object
@@ -54,6 +56,10 @@ func (tn *Tenant) DeleteObject(ctx context.Context, by Caller, r DeleteObjectReq
 	} else {
 		err = d.plan(ctx, tuples)
 	}
+	if hasReason(err, apierr.DeadlineExceeded) && ctx.Err() == nil {
+		return &Error{Reason: apierr.TooMany, Field: "object", Value: r.Object.String(), Fix: objectDeletionFix,
+			Message: fmt.Sprintf("too many objects depend on this one to tell within %v whether deleting it grants access; nothing was deleted", maxPlanTime)}
+	}
 	if err == nil && !r.DryRun {
 		err = d.apply(ctx, tn, &ev, by)
 	}
@@ -73,9 +79,12 @@ type objectDeletion struct {
 
 // plan adds each tuple to d.Deleted or d.Kept, and fills d.batches. The tuples that lead to a negation are deleted last.
 func (d *objectDeletion) plan(ctx context.Context, tuples []tuple.Tuple) error {
-	if d.request.AllowAccessGain && lastWriteLen(tuples) == len(tuples) {
-		d.Deleted, d.batches = tuples, [][]tuple.Tuple{tuples}
-		return nil
+	if err := prepareDependencies(ctx, d.tenant.service.scheduler, d.ev.graph); err != nil {
+		return err
+	}
+	if d.request.AllowAccessGain {
+		d.Deleted = tuples
+		return d.order(ctx, 0, func(tuple.Tuple) bool { return true })
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxPlanTime)
 	defer cancel()
@@ -90,7 +99,7 @@ func (d *objectDeletion) plan(ctx context.Context, tuples []tuple.Tuple) error {
 			switch {
 			case risks[i] == impact.RiskNone:
 				d.Deleted = append(d.Deleted, t)
-			case risks[i].IsSafe() || d.request.AllowAccessGain:
+			case risks[i].IsSafe():
 				last = append(last, t)
 			default:
 				d.Kept = append(d.Kept, KeptTuple{t, keptTexts[risks[i]]})
@@ -106,8 +115,8 @@ func (d *objectDeletion) plan(ctx context.Context, tuples []tuple.Tuple) error {
 	// Once the references to the object are gone, its own tuples affect no other object. If that order
 	// is unsafe, emptying the object first may still be safe.
 	for _, ownFirst := range []bool{false, true} {
-		err = d.order(ctx, harmless, ownFirst)
-		if err == nil && !d.request.AllowAccessGain {
+		err = d.order(ctx, harmless, func(t tuple.Tuple) bool { return (t.Object == d.request.Object) == ownFirst })
+		if err == nil {
 			err = d.requireSafeOrder(ctx, harmless)
 		}
 		if !hasReason(err, apierr.NotAtomic) {
@@ -121,12 +130,12 @@ func (d *objectDeletion) raiseRisks(ctx context.Context, v store.View, q *impact
 	return impact.RaiseObjectRisks(ctx, v, q, d.request.Object, tuples, risks)
 }
 
-// order sorts d.Deleted[harmless:], and fills d.batches. ownFirst puts the object's own tuples before the references
-// to it. Within each of the two groups, grants come before bans.
-func (d *objectDeletion) order(ctx context.Context, harmless int, ownFirst bool) error {
+// order sorts d.Deleted[harmless:], and fills d.batches. The tuples that satisfy isEarly come before the
+// others. Within each of the two groups, grants come before bans.
+func (d *objectDeletion) order(ctx context.Context, harmless int, isEarly func(tuple.Tuple) bool) error {
 	rank := func(t tuple.Tuple) schema.Step {
 		step := d.ev.graph.Dependencies().Step(changeOf(deletionOf(t)))
-		if isOwn := t.Object == d.request.Object; isOwn != ownFirst {
+		if !isEarly(t) {
 			step += schema.StepGrant + 1
 		}
 		return step
@@ -158,7 +167,7 @@ func (d *objectDeletion) requireSafeOrder(ctx context.Context, harmless int) err
 			return &Error{Reason: apierr.NotAtomic, Field: "object", Value: d.request.Object.String(),
 				Message: fmt.Sprintf("the %d tuples need several writes, and deleting %s may grant access until the last one; nothing was deleted",
 					len(d.Deleted), truncate(d.Deleted[i].Key().String())),
-				Fix: "first delete the objects that refer to this one, or accept the risk with allow_access_gain"}
+				Fix: objectDeletionFix}
 		}
 	}
 	return nil

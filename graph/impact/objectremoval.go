@@ -28,20 +28,16 @@ type objectRemoval struct {
 	isDeleted map[tuple.Key]bool
 	// deletedSubjects holds the subjects of the deleted tuples, by tupleKey.
 	deletedSubjects map[atomKey][]tuple.Subject
-	// members and bounds memoize membersOf and mayAllow.
+	// members memoizes membersOf.
 	members map[tuple.Subject][]tuple.Subject
-	bounds  map[boundKey]bool
-}
-
-type boundKey struct {
-	atom    atomKey
-	subject tuple.Subject
+	// allowsAnybody memoizes mayAllow for anybody, and allowsSubject for the subject that is being examined.
+	allowsAnybody, allowsSubject map[atomKey]bool
 }
 
 func newObjectRemoval(r *removal) *objectRemoval {
 	o := &objectRemoval{
 		removal: r, isDeleted: map[tuple.Key]bool{}, deletedSubjects: map[atomKey][]tuple.Subject{},
-		members: map[tuple.Subject][]tuple.Subject{}, bounds: map[boundKey]bool{},
+		members: map[tuple.Subject][]tuple.Subject{}, allowsAnybody: map[atomKey]bool{},
 	}
 	for i := 0; i < len(r.hidden) && r.spend(1); i++ {
 		t := r.hidden[i].Tuple
@@ -58,12 +54,13 @@ func (o *objectRemoval) mayRise(key atomKey) bool {
 			// The usersets of the deleted object cease to exist. Their members are examined individually.
 			return false
 		}
-		if len(o.bounds) > maxBounds {
-			clear(o.bounds)
-		}
+		o.allowsSubject = map[atomKey]bool{}
 		return o.mayAllow(key, subject, 0)
 	}
-	if !isGranted(anybody) {
+	if len(o.allowsAnybody) > maxBounds {
+		clear(o.allowsAnybody)
+	}
+	if !o.mayAllow(key, anybody, 0) {
 		return false
 	}
 	return slices.ContainsFunc(o.excludedFrom(key), func(source tuple.Subject) bool {
@@ -157,16 +154,22 @@ func (o *objectRemoval) addMembers(key atomKey, e schema.Expr, add func(tuple.Su
 
 // mayAllow reports whether an atom may allow subject after the deletion. A wildcard asks about any subject that it stands for.
 func (o *objectRemoval) mayAllow(key atomKey, subject tuple.Subject, depth int) bool {
-	memoKey := boundKey{key, subject}
 	if !o.spend(1) || subject == subjectOf(key.object, key.name) {
 		return true
 	}
-	result, isKnown := o.bounds[memoKey]
+	memo := o.allowsAnybody
+	if subject != anybody {
+		if !o.mayAllow(key, anybody, depth) {
+			return false
+		}
+		memo = o.allowsSubject
+	}
+	result, isKnown := memo[key]
 	if !isKnown {
 		// An atom on a cycle is assumed to allow the subject.
-		o.bounds[memoKey] = true
+		memo[key] = true
 		result = o.mayGrant(key, o.model.sides[0].body(key.member()), subject, depth)
-		o.bounds[memoKey] = result
+		memo[key] = result
 	}
 	return result
 }

@@ -89,9 +89,9 @@ type removal struct {
 	below map[atomKey][]atomKey
 	// negated maps each atom that the deletion may raise to the atoms and tuples that it negates.
 	negated map[atomKey][]atomKey
-	// queue holds the keys of below, in the order in which they were found.
-	queue []atomKey
-	risks map[atomKey]Risk
+	// queue holds the keys of below, and negations those of negated, in the order in which they were found.
+	queue, negations []atomKey
+	risks            map[atomKey]Risk
 }
 
 // tupleKey returns the key that represents t among the atoms, together with the other deleted tuples of its
@@ -110,6 +110,9 @@ func (r *removal) findNegations(tuples []tuple.Tuple, risks []Risk) {
 	link := func(from, to atomKey, isNegated bool) {
 		switch {
 		case isNegated && r.grow(atomSize):
+			if r.negated[to] == nil {
+				r.negations = append(r.negations, to)
+			}
 			r.negated[to] = append(r.negated[to], from)
 		case !isNegated && leadsToNegation[to.member()] && r.grow(atomSize):
 			if r.below[to] == nil {
@@ -174,7 +177,7 @@ func (r *removal) membersBelowNegations() map[Member]bool {
 
 // checkNegations gives a risk to everything below each atom that the deletion may raise.
 func (r *removal) checkNegations() {
-	if len(r.negated) == 0 || r.err != nil {
+	if len(r.negated) == 0 || r.err != nil || r.isCut {
 		return
 	}
 	var mayRise func(atomKey) bool
@@ -184,7 +187,8 @@ func (r *removal) checkNegations() {
 		hidden := r.Old.ShareContextual(r.ctx, r.view, &graph.Question{Overrides: r.hidden, Limits: r.Limits, Scheduler: r})
 		mayRise = func(key atomKey) bool { return r.subjectMayGain(key, hidden) }
 	}
-	for key, work := range r.negated {
+	for _, key := range r.negations {
+		work := r.negated[key]
 		risk := RiskOrder
 		if mayRise(key) {
 			risk = RiskGain

@@ -373,7 +373,7 @@ export class Client {
    * Deletes the tuples whose subject is exactly the given one, and reports the access that remains. It keeps managed tuples, bans,
    * and tuples whose deletion may grant access. It needs the scopes check, read and write. After an error, it is safe to call it again.
    */
-  async offboard(subject: Subject, options: CallOptions & { reason?: string } = {}): Promise<Offboarding> {
+  async offboard(subject: model.Subject, options: CallOptions & { reason?: string } = {}): Promise<Offboarding> {
     const request = { subject: model.encodeSubject(subject), skipPreview: true };
     const { parts, token } = await this.#remove<wire.OffboardResponse>("ReviewService/Offboard", request, options);
     return decodeOffboarding(parts.flatMap((part) => part.offboarding ?? []), token);
