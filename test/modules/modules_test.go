@@ -111,6 +111,12 @@ func TestModules_WorkAtATag(t *testing.T) {
 		clone.run(t, "git", "tag", prefix+version)
 	}
 
+	// The release workflow relies on this to verify a tag, which no module proxy may know yet.
+	t.Run("pinning again changes nothing", func(t *testing.T) {
+		clone.run(t, "env", "GOPROXY=off", "make", "pin-modules")
+		clone.run(t, "git", "diff", "--cached", "--exit-code")
+	})
+
 	setting := func(name string) string { return clone.run(t, "go", "env", name) }
 	// The module cache is a new one, so that the machine's cache never holds an unreleased version. The
 	// machine's cache serves as a second proxy.
@@ -120,12 +126,6 @@ func TestModules_WorkAtATag(t *testing.T) {
 	run := shell{dir, clone.env}.run
 
 	t.Run("GOWORK=off", clone.buildWithoutWorkspace)
-
-	// The release workflow relies on this to verify a tag.
-	t.Run("pinning again changes nothing", func(t *testing.T) {
-		clone.run(t, "make", "pin-modules")
-		clone.run(t, "git", "diff", "--cached", "--exit-code")
-	})
 
 	// A public proxy gets the modules from git, so go.sum must match what Go packs from the tags.
 	t.Run("checksums match the tags", func(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/mod/modfile"
 	"golang.org/x/mod/module"
 	"golang.org/x/mod/sumdb/dirhash"
 	"golang.org/x/mod/zip"
@@ -49,7 +50,7 @@ func pinAll() error {
 	if changes != "" {
 		return fmt.Errorf("the checksums cover all files, so commit these changes first:\n%s", changes)
 	}
-	version, err := run("env", "GOWORK=off", "go", "list", "-m", "-f", "{{.Version}}", rootModule+"/client")
+	version, err := requiredVersion()
 	if err != nil {
 		return err
 	}
@@ -67,6 +68,25 @@ func pinAll() error {
 	}
 	fmt.Printf("Pinned the modules at %s, and wrote them to %s. Commit the staged files without any other change.\n", version, proxyDir)
 	return nil
+}
+
+// requiredVersion returns the version at which the root module requires the client. It parses go.mod, because in a
+// pinned commit "go list -m" would ask a module proxy, which may not have that version yet.
+func requiredVersion() (string, error) {
+	text, err := os.ReadFile("go.mod")
+	if err != nil {
+		return "", err
+	}
+	file, err := modfile.Parse("go.mod", text, nil)
+	if err != nil {
+		return "", err
+	}
+	for _, required := range file.Require {
+		if required.Mod.Path == rootModule+"/client" {
+			return required.Mod.Version, nil
+		}
+	}
+	return "", fmt.Errorf("go.mod does not require %s/client", rootModule)
 }
 
 // pin makes the module in dir use the released versions of its siblings, whose go.sum lines are sums. It stages the changes.
