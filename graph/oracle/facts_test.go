@@ -68,12 +68,16 @@ func runRaces(w *oracletest.World, rev uint64, rounds int, counts *raceCounts, c
 			w.Apply(c)
 		}
 		q := random.Question(w.Rand, w.Schema)
+		if i < 2 {
+			// Only users pass the negations, and one without tuples needs the most facts there.
+			q.Subjects = []tuple.Subject{{Type: "user", ID: []string{"stranger", "a"}[i]}}
+		}
 		checks := r.justify(q)
 		if len(checks) == 0 {
 			continue
 		}
 		victim := pick(w.Rand, checks)
-		if w.Rand.IntN(2) == 0 {
+		if i < 2 || w.Rand.IntN(2) == 0 {
 			victim = slices.MaxFunc(checks, func(a, b justifiedCheck) int { return len(a.facts.Tuples) - len(b.facts.Tuples) })
 		}
 		counts.mostFacts = max(counts.mostFacts, len(victim.facts.Tuples))
@@ -205,13 +209,13 @@ func (r *race) commit(q graph.Question, changes []store.Command, checks []justif
 	r.Entries = append(r.Entries, entry.Append(nil))
 	outcomes := r.Store.Apply(uint64(len(r.Entries)), r.Entries[len(r.Entries)-1])[len(changes):]
 
-	table := r.solve(&q)
+	// The oracle solves only the objects that some tuple mentions. A tuple without a relation has no other effect.
+	mentioning := q
+	for _, c := range checks {
+		mentioning.Contextual = append(mentioning.Contextual, tuple.Tuple{Object: c.atom.Object, Subject: q.Subjects[0]})
+	}
+	table := r.solve(&mentioning)
 	for i, c := range checks {
-		if _, isKnown := table[c.atom]; !isKnown {
-			// No tuple mentions the object any more.
-			q.Object = c.atom.Object
-			maps.Copy(table, r.solve(&q))
-		}
 		switch want := table[c.atom].Value(); {
 		case outcomes[i].Code == store.OK && want != oracle.Allowed:
 			r.T.Fatalf("seed %d: a write committed although %v is %v for %+v\nfacts: %+v\n%s", r.Seed, c.atom, want, q, c.facts, schema.Print(r.Schema))
@@ -297,7 +301,7 @@ func TestFacts_AreCompleteOnMediumGraphs(t *testing.T) {
 		runRaces(w, rev, 3, &counts, func() []tuple.Tuple { return random.MediumTuples(w.Rand, w.Schema) })
 	})
 	t.Logf("%+v", counts)
-	if counts.committed == 0 || counts.revoked == 0 {
-		t.Errorf("got %+v, want both committed and revoked writes", counts)
+	if counts.committed == 0 || counts.revoked == 0 || counts.mostFacts < 300 {
+		t.Errorf("got %+v, want committed and revoked writes, and one with at least 300 facts", counts)
 	}
 }
