@@ -21,8 +21,8 @@ import (
 type Reason string
 
 // An Error is a failure reported by a server, by the connection, or by the Client itself. It never stands
-// for a denied check. For a timeout or cancellation, errors.Is matches context.DeadlineExceeded or
-// context.Canceled.
+// for a denied check, except for ReasonNotAllowed from an authorized write. For a timeout or cancellation,
+// errors.Is matches context.DeadlineExceeded or context.Canceled.
 type Error struct {
 	// Code is the gRPC status code.
 	Code codes.Code
@@ -58,6 +58,9 @@ func IsTemporary(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && failover.IsTemporary(e.Cause)
 }
+
+// IsNotAllowed reports whether a write failed because a check in WriteRequest.IfAllowed was denied or conditional.
+func IsNotAllowed(err error) bool { return reasonOf(err) == ReasonNotAllowed }
 
 // Error returns the message, together with the invalid field and the fix if they are known.
 func (e *Error) Error() string {

@@ -30,6 +30,8 @@ type Guard struct {
 //
 // To report an unauthenticated caller, rule returns a Subject without an ID. If rule returns an error,
 // Guard.Unavailable responds, except that a *tuple.FieldError about an ID goes to Guard.Invalid.
+//
+// The permission can be revoked while next runs. If next writes tuples, use WriteRequest.IfAllowed.
 func Require(c Checker, rule func(*http.Request) (CheckRequest, error), next http.Handler) *Guard {
 	return &Guard{checker: c, rule: rule, next: next}
 }

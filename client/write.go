@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"time"
 
@@ -74,6 +75,15 @@ type WriteRequest struct {
 	Updates []Update
 	// Preconditions must all hold, or the write fails without changing anything.
 	Preconditions []Precondition
+	// IfAllowed makes this an authorized write: it commits only if each check is allowed on the state
+	// just before it. The key needs the scope "check", too. If IfAllowed is empty, nothing is checked.
+	//
+	// A denied or conditional check fails the write with ReasonNotAllowed. The checks are sent after
+	// Preconditions, up to 100 in total, and Error.Field has the index in that list, as in "preconditions[0]".
+	//
+	// A check uses the write's tenant and the latest data. It is an error if it names another tenant,
+	// has the consistency Exactly, or sets ContextualOnly.
+	IfAllowed []CheckRequest
 	// Metadata is an optional JSON object of up to 65,000 bytes. Watches return it with the changes.
 	Metadata string
 
@@ -109,20 +119,23 @@ type WriteResult struct {
 }
 
 // Write applies the updates of r atomically. When it returns without an error, the change is durable.
-// A write without updates and preconditions changes nothing, and its result has no token.
+// A write without updates, preconditions and checks changes nothing, and its result has no token.
 //
 // If a server fails or the outcome is unknown, Write repeats the request with the same request ID until
 // ctx ends, or for Config.Timeout if ctx has no deadline. After an *Error with ReasonUnknownOutcome, the
 // change may or may not take effect. After any other error, this call has no effect, but an earlier call
 // with the same RequestID may have had one.
 func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error) {
-	if len(r.Updates) == 0 && len(r.Preconditions) == 0 && r.Sync == (SyncFence{}) {
+	if len(r.Updates) == 0 && len(r.Preconditions) == 0 && len(r.IfAllowed) == 0 && r.Sync == (SyncFence{}) {
 		return WriteResult{}, nil
 	}
-	message := c.writeMessage(&r)
+	message, err := c.writeMessage(&r)
+	if err != nil {
+		return WriteResult{}, err
+	}
 	reply := new(pb.WriteResponse)
 	call := &unaryCall{method: pb.TupleService_Write_FullMethodName, request: message, reply: reply}
-	err := c.send(ctx, call, staticMethod...)
+	err = c.send(ctx, call, staticMethod...)
 	// A new ID is safe only if no attempt with the old one can have taken effect, also in another process.
 	if err != nil && c.clock.Adjust(errorOf("", err).Cause) && r.RequestID == "" && !call.mayHaveApplied {
 		message.RequestId = newRequestID(c.clock.Now())
@@ -147,11 +160,19 @@ func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error)
 	}, nil
 }
 
-func (c *Client) writeMessage(r *WriteRequest) *pb.WriteRequest {
+func (c *Client) writeMessage(r *WriteRequest) (*pb.WriteRequest, error) {
 	m := &pb.WriteRequest{Tenant: c.tenant(r.Tenant), RequestId: r.RequestID, MetadataJson: r.Metadata, Updates: updateMessages(r.Updates)}
 	m.AllowOlderModels = r.AllowOlderModels
 	for _, p := range r.Preconditions {
 		m.Preconditions = append(m.Preconditions, p.message)
+	}
+	for i := range r.IfAllowed {
+		field := fmt.Sprintf("preconditions[%d].allowed", len(m.Preconditions))
+		allowed, err := c.allowedMessage(field, m.Tenant, &r.IfAllowed[i])
+		if err != nil {
+			return nil, err
+		}
+		m.Preconditions = append(m.Preconditions, &pb.Precondition{Condition: &pb.Precondition_Allowed_{Allowed: allowed}})
 	}
 	if r.Sync != (SyncFence{}) {
 		m.Sync = &pb.SyncFence{Name: r.Sync.Name, Registration: r.Sync.Registration, Sequence: r.Sync.Sequence}
@@ -159,7 +180,28 @@ func (c *Client) writeMessage(r *WriteRequest) *pb.WriteRequest {
 	if m.RequestId == "" {
 		m.RequestId = newRequestID(c.clock.Now())
 	}
-	return m
+	return m, nil
+}
+
+// allowedMessage converts a check of a write to tenant. It rejects the settings that a precondition cannot
+// express, because ignoring them would check something other than what the caller asked for.
+func (c *Client) allowedMessage(field, tenant string, r *CheckRequest) (*pb.Precondition_Allowed, error) {
+	switch {
+	case r.Tenant != "" && c.tenant(r.Tenant) != tenant:
+		return nil, invalidField(field, fmt.Errorf("the check is for tenant %q, but the write is not; use the same tenant for both", r.Tenant))
+	case r.Consistency.mode == exactly:
+		return nil, invalidField(field, errors.New("a check in IfAllowed cannot read an earlier revision; omit its Consistency"))
+	case r.ContextualOnly != "":
+		return nil, invalidField(field, errors.New("a check in IfAllowed does not support ContextualOnly; send it with Check instead"))
+	}
+	contextJSON, err := contextText(field+".context_json", r.Context)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.Precondition_Allowed{
+		Object: tuplepb.Object(r.Object), Permission: r.Permission, Subject: tuplepb.Subject(r.Subject),
+		ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual),
+	}, nil
 }
 
 // newRequestID returns a UUIDv7 with the given time.

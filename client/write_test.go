@@ -244,3 +244,22 @@ func timeRefusal(now time.Time) error {
 	st, _ := status.New(codes.FailedPrecondition, "too old").WithDetails(info)
 	return st.Err()
 }
+
+func TestWrite_RejectsCheckSettingsThatItCannotHonor(t *testing.T) {
+	c := &Client{config: Config{Tenant: "shop"}}
+	for name, test := range map[string]struct {
+		check     CheckRequest
+		wantField string
+	}{
+		"the same tenant":    {CheckRequest{Tenant: "shop", Consistency: Latest()}, ""},
+		"another tenant":     {CheckRequest{Tenant: "default"}, "preconditions[1].allowed"},
+		"an old revision":    {CheckRequest{Consistency: Exactly("t")}, "preconditions[1].allowed"},
+		"contextual only":    {CheckRequest{ContextualOnly: "group#member"}, "preconditions[1].allowed"},
+		"an invalid context": {CheckRequest{Context: map[string]any{"f": func() {}}}, "preconditions[1].allowed.context_json"},
+	} {
+		_, err := c.writeMessage(&WriteRequest{RequestID: "id", Preconditions: []Precondition{SchemaUnchanged("t")}, IfAllowed: []CheckRequest{test.check}})
+		if (err == nil) != (test.wantField == "") || err != nil && errorOf("", err).Field != test.wantField {
+			t.Errorf("%s: got %v, want the invalid field %q", name, err, test.wantField)
+		}
+	}
+}

@@ -36,6 +36,10 @@ type Config struct {
 	// combined with Schema, because they would not guard the write of the schema.
 	Preconditions []client.Precondition
 
+	// IfAllowed is as in client.WriteRequest. The change must be a single write, or planning fails with
+	// ErrAuthorizedNotAtomic. Plan.Import rejects it, and it cannot be combined with Schema.
+	IfAllowed []client.CheckRequest
+
 	// Sync is the fence of a sync's registration or last write, and zero for other writers. The writes of
 	// Plan.Write then carry the fences that follow it. Plan.Import refuses it.
 	Sync client.SyncFence
@@ -52,12 +56,15 @@ type Config struct {
 	Progress func(Progress)
 }
 
+// isConditional reports whether the writes have preconditions or checks.
+func (c Config) isConditional() bool { return len(c.Preconditions) > 0 || len(c.IfAllowed) > 0 }
+
 // withDefaults validates c and sets its defaults.
 func (c Config) withDefaults() (Config, error) {
 	if c.BatchSize < 0 || c.BatchSize > MaxBatchSize {
 		return c, fmt.Errorf("the batch size %d is not between 1 and %d", c.BatchSize, MaxBatchSize)
 	}
-	if c.Schema != "" && len(c.Preconditions) > 0 {
+	if c.Schema != "" && c.isConditional() {
 		return c, errors.New("preconditions cannot guard the write of a schema; write the schema separately")
 	}
 	if c.Schema == "" && c.SchemaUnchangedSince != "" {

@@ -13,6 +13,10 @@ var (
 	// ErrReplaceNotAtomic reports that a change with the operation client.Replace needs several
 	// writes. A later write would delete the tuples of an earlier one.
 	ErrReplaceNotAtomic = errors.New("a change that replaces tuples must fit into one write")
+
+	// ErrAuthorizedNotAtomic reports that a change with Config.IfAllowed may need several writes. An
+	// early write could revoke the permission that the later ones need, and leave the change incomplete.
+	ErrAuthorizedNotAtomic = errors.New("a change with permission checks must fit into one write")
 )
 
 // A BatchError is the error of a request that contained updates.

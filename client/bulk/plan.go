@@ -57,6 +57,8 @@ func NewPlan(ctx context.Context, c *client.Client, source Source, config Config
 	case p.isAtomic:
 		p.onlyBatch = s.firstBatch.updates
 		p.source = Updates(p.onlyBatch...)
+	case len(config.IfAllowed) > 0:
+		return nil, ErrAuthorizedNotAtomic
 	case p.hasOp(client.Replace):
 		return nil, ErrReplaceNotAtomic
 	default:
@@ -81,6 +83,9 @@ func NewUnorderedPlan(c *client.Client, source Source, config Config) (*Plan, er
 	config, err := config.withDefaults()
 	if err != nil {
 		return nil, err
+	}
+	if len(config.IfAllowed) > 0 {
+		return nil, ErrAuthorizedNotAtomic
 	}
 	return &Plan{client: c, config: config, source: source, isUnordered: true, hazards: []Hazard{{Kind: Unordered}}}, nil
 }

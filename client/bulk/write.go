@@ -60,7 +60,7 @@ func (p *Plan) batches(ctx context.Context) iter.Seq2[[]Update, error] {
 
 // writeBatch makes one write, adds it to result and reports the progress.
 func (p *Plan) writeBatch(ctx context.Context, batch []Update, preconditions []client.Precondition, result *Result) error {
-	request := client.WriteRequest{Tenant: p.config.Tenant, Updates: clientUpdates(batch), Preconditions: preconditions}
+	request := client.WriteRequest{Tenant: p.config.Tenant, Updates: clientUpdates(batch), Preconditions: preconditions, IfAllowed: p.config.IfAllowed}
 	request.AllowOlderModels = p.config.AllowOlderModels
 	if result.Sync != (client.SyncFence{}) {
 		request.Sync = result.Sync.Next()

@@ -107,7 +107,8 @@ func MayHaveApplied(err error) bool {
 
 // IsConclusive reports whether err is the final result of a retried write, even if an earlier attempt
 // had an unknown outcome. A server returns these errors only after it has looked up the request ID and
-// found that no earlier attempt took effect.
+// found that no earlier attempt took effect. NOT_ALLOWED is not among them: it is not stored under the
+// request ID, so an attempt that is still in flight can commit if the permission returns.
 func IsConclusive(err error) bool {
 	return Status(err).Code() == codes.AlreadyExists || Reason(err) == apierr.PreconditionFailed
 }

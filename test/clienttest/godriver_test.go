@@ -39,7 +39,7 @@ func runGoDriver(ctx context.Context, in io.ReadCloser, out io.WriteCloser) {
 	d := &goDriver{ctx: ctx}
 	commands := map[string]func([]string) (string, error){
 		"connect": d.connect, "check": d.check, "checks": d.checks, "batch": d.batch, "explain": d.explain, "write": d.write, "purge": d.purge,
-		"objects": d.objects, "subjects": d.subjects, "read": d.read, "search": d.search, "watch": d.watch,
+		"objects": d.objects, "subjects": d.subjects, "read": d.read, "search": d.search, "watch": d.watch, "authorized": d.authorized,
 		"tagged": d.tagged, "traced": d.traced, "empty": d.empty, "many": d.many, "edge": d.edge, "expand": d.expand,
 		"remove": d.remove, "offboard": d.offboard,
 	}
@@ -202,16 +202,46 @@ func (d *goDriver) explain(args []string) (string, error) {
 	return fmt.Sprint(e.Decision, " ", line), err
 }
 
+var operations = map[string]client.Op{"create": client.Create, "touch": client.Touch, "delete": client.Delete, "replace": client.Replace}
+
+func viewerOf(document, user string) tuple.Tuple {
+	return tuple.Tuple{Object: documentOf(document), Relation: "viewer", Subject: userOf(user)}
+}
+
 // write OPERATION DOCUMENT USER [ABSENT] changes a viewer, if the document ABSENT has no tuples. It answers with the
 // numbers of created and deleted tuples, and the token.
 func (d *goDriver) write(args []string) (string, error) {
-	op := map[string]client.Op{"create": client.Create, "touch": client.Touch, "delete": client.Delete, "replace": client.Replace}[args[0]]
-	viewer := tuple.Tuple{Object: documentOf(args[1]), Relation: "viewer", Subject: userOf(args[2])}
-	request := client.WriteRequest{Updates: []client.Update{{Op: op, Tuple: viewer}}}
+	request := client.WriteRequest{Updates: []client.Update{{Op: operations[args[0]], Tuple: viewerOf(args[1], args[2])}}}
 	if len(args) > 3 {
 		request.Preconditions = []client.Precondition{client.TuplesAbsent(tuple.Filter{Type: "document", ID: args[3]})}
 	}
 	result, err := d.client.Write(d.ctx, request)
+	return fmt.Sprintf("+%d -%d %s", result.Created, result.Deleted, result.Token), err
+}
+
+// authorized OPERATION DOCUMENT USER ACTOR HOUR CONTEXTUAL DOCUMENT/PERMISSION... changes a viewer if ACTOR has all the permissions.
+// HOUR is the context, and a contextual tuple makes ACTOR a viewer of the document CONTEXTUAL. "-" omits the operation, the hour or
+// that tuple. The answer is that of write, but NOT_ALLOWED is followed by the error's field.
+func (d *goDriver) authorized(args []string) (string, error) {
+	var request client.WriteRequest
+	if args[0] != "-" {
+		request.Updates = []client.Update{{Op: operations[args[0]], Tuple: viewerOf(args[1], args[2])}}
+	}
+	for _, arg := range args[6:] {
+		document, permission, _ := strings.Cut(arg, "/")
+		check := client.CheckRequest{Object: documentOf(document), Permission: permission, Subject: userOf(args[3])}
+		if args[4] != "-" {
+			check.Context = map[string]any{"hour": number(args[4])}
+		}
+		if args[5] != "-" {
+			check.Contextual = []tuple.Tuple{viewerOf(args[5], args[3])}
+		}
+		request.IfAllowed = append(request.IfAllowed, check)
+	}
+	result, err := d.client.Write(d.ctx, request)
+	if e, ok := errors.AsType[*client.Error](err); ok && client.IsNotAllowed(e) {
+		return "error NOT_ALLOWED " + e.Field, nil
+	}
 	return fmt.Sprintf("+%d -%d %s", result.Created, result.Deleted, result.Token), err
 }
 

@@ -66,6 +66,44 @@ var scenarios = []scenario{
 		s.want("search ann 2 5"+rows, "4 1f [a/f true 0 1] 4 [d/g,e/f false 1 0] 4 [ false 0 0]")
 		s.want("search nobody 2 100"+rows, "4 [ false 0 1]")
 	}},
+	{"AnAuthorizedWriteNeedsEveryCheck", func(s *session) {
+		s.store("document:plan#viewer@user:ann", "document:shift#viewer@user:ann[on_duty]")
+		s.want("authorized create plan ben eve - - plan/view", "error NOT_ALLOWED preconditions[0]")
+		s.want("authorized create plan ben ann - - plan/view menu/view", "error NOT_ALLOWED preconditions[1]")
+		s.want("authorized create plan ben ann - - shift/view", "error NOT_ALLOWED preconditions[0]")
+		s.want("authorized create plan ben ann 8 - shift/view", "error NOT_ALLOWED preconditions[0]")
+		s.want("authorized create plan ben ann - - plan/veiw", "error UNKNOWN_RELATION")
+		s.want("authorized - plan ben eve - - plan/view", "error MISSING_FIELD")
+		s.want("authorized create plan ben ann 10 menu plan/view shift/view menu/view", "+1 -0 TOKEN")
+		s.want("read menu", "")
+		s.change(client.Touch, "document:plan#banned@user:ann")
+		s.want("authorized delete plan ben ann - - plan/view", "error NOT_ALLOWED preconditions[0]")
+	}},
+	{"ARetryOfLeavingReturnsTheFirstResult", func(s *session) {
+		s.store("document:plan#viewer@user:ann")
+		const leave = "authorized delete plan ann ann - - plan/view"
+		s.proxy.mute()
+		s.send(leave)
+		harness.Eventually(s.t, "the write takes effect", func() bool { return !s.isViewer("plan", "ann") })
+		s.proxy.cut()
+		s.wantAnswer(leave, "+0 -1 TOKEN")
+		s.want(leave, "error NOT_ALLOWED preconditions[0]")
+	}},
+	{"NotAllowedAfterALostResponseIsAnUnknownOutcome", func(s *session) {
+		const share = "authorized create plan mallory mallory - - plan/view"
+		s.proxy.mute()
+		s.send(share)
+		var sent strings.Builder
+		harness.Eventually(s.t, "the first attempt is sent", func() bool {
+			sent.WriteString(s.proxy.takeRequests())
+			return strings.Contains(sent.String(), "mallory")
+		})
+		s.proxy.cut()
+		s.wantAnswer(share, "error UNKNOWN_OUTCOME")
+		if s.isViewer("plan", "mallory") {
+			s.t.Error("got a new viewer, want every attempt to carry the check")
+		}
+	}},
 	{"Writes", func(s *session) {
 		s.want("write create plan ann", "+1 -0 TOKEN")
 		s.want("write create plan ann", "error TUPLE_EXISTS")

@@ -46,6 +46,8 @@ func main() {
 
 	onDuty := DocumentViewCheck("plan", UserID("ben"))
 	onDuty.Context = OnDutyContext{Hour: pointer[int64](10)}.AsMap()
+	write.IfAllowed = []client.CheckRequest{DocumentViewCheck("plan", UserID("ann")), onDuty}
+	must(c.Write(ctx, write))
 	for _, check := range []client.CheckRequest{
 		DocumentViewCheck("plan", UserID("ann")),
 		DocumentViewCheck("plan", AcmeGroupMemberSet("eng")),

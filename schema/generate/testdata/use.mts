@@ -26,6 +26,7 @@ const tuples = [
   p.documentViewerWithEverythingExpiringTuple("plan", p.userSubject("dan"), everything, expires),
 ];
 await client.write({ touch: tuples });
+await client.write({ touch: tuples, ifAllowed: [p.documentViewCheck("plan", p.userSubject("ann"))] });
 
 for (const check of [
   p.documentViewCheck("plan", p.userSubject("ann")),

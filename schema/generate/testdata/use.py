@@ -23,6 +23,7 @@ tuples = [
     p.document_viewer_with_everything_expiring_tuple("plan", p.user_subject("dan"), everything, expires),
 ]
 client.write(touch=tuples)
+client.write(touch=tuples, if_allowed=[p.document_view_check("plan", p.user_subject("ann"))])
 
 for check in [
     p.document_view_check("plan", p.user_subject("ann")),

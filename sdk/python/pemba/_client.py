@@ -304,6 +304,7 @@ class AsyncClient:
     async def write(
         self, *, create: Iterable[Tuple] = (), touch: Iterable[Tuple] = (), delete: Iterable[Tuple] = (), replace: Iterable[Tuple] = (),
         if_match: Iterable[Filter] = (), if_absent: Iterable[Filter] = (), if_unchanged_since: str | None = None,
+        if_allowed: Iterable[Check] = UNSET, contextual: Iterable[Tuple] = (),
         metadata: Context | None = None, reason: str = "", request_id: str | None = None, tenant: str = UNSET, headers: Headers | None = None,
     ) -> WriteResult:
         """Changes up to 10,000 tuples atomically and durably.
@@ -322,6 +323,9 @@ class AsyncClient:
             if_match: The write fails unless each of these filters matches a tuple.
             if_absent: The write fails if one of these filters matches a tuple.
             if_unchanged_since: The write fails if one of its tuples was written or deleted after this consistency token.
+            if_allowed: The write commits only if each of these checks is allowed on the state just before it. A denied or conditional check
+                raises the reason NOT_ALLOWED. The key needs the scope "check", too. None or an empty list is an error, because it would check nothing.
+            contextual: Tuples that count as stored for the checks in if_allowed. They are not written.
             metadata: Watches return this value with the changes.
             reason: One line for the audit trail.
             request_id: A UUIDv7, such as the request_id of an error with the reason UNKNOWN_OUTCOME. By default, the client makes one.
@@ -335,6 +339,7 @@ class AsyncClient:
             raise ValueError("the token in if_unchanged_since is empty")
         if if_unchanged_since is not None:
             preconditions.append({"updatesUnchanged": if_unchanged_since})
+        preconditions += codec.encode_allowed(if_allowed, contextual)
         request: Message = {"tenant": call.tenant, "updates": updates, "preconditions": preconditions, "metadataJson": codec.encode_context(metadata)}
         if not updates and not preconditions:
             return WriteResult("", 0, 0, 0, 0)

@@ -1,7 +1,7 @@
 """Converts the values of _model from and to the JSON of pemba.v1. A node reads null as a missing field."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from datetime import datetime, timezone
 from typing import Any
 
@@ -40,6 +40,19 @@ def encode_subject(s: Subject) -> Message:
 
 def encode_check(c: Check) -> Message:
     return {"object": encode_object(c.object), "permission": c.permission, "subject": encode_subject(c.subject), "contextJson": encode_context(c.context)}
+
+
+def encode_allowed(checks: Iterable[Check], contextual: Iterable[Tuple]) -> list[Message]:
+    """Returns the preconditions for the checks of an authorized write. For other writes, checks is UNSET."""
+    tuples = [encode_tuple(t) for t in contextual]
+    if checks is UNSET:
+        if tuples:
+            raise ValueError("the contextual tuples of a write need a check in if_allowed")
+        return []
+    preconditions = [{"allowed": encode_check(check) | {"contextualTuples": tuples}} for check in checks or ()]
+    if not preconditions:
+        raise ValueError("if_allowed has no checks; omit it to write without a check")
+    return preconditions
 
 
 def split_batch(checks: list[Message]) -> Iterator[list[Message]]:

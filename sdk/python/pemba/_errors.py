@@ -25,7 +25,7 @@ LOST_REASONS: set[Reason] = {"OLD_INCARNATION", "FOREIGN_TOKEN", "TOKEN_AHEAD"}
 
 
 class PembaError(Exception):
-    """A failure of a node or of the connection. It never means "denied". Wrong arguments raise TypeError or ValueError instead.
+    """A failure of a node or of the connection. Only the reason NOT_ALLOWED means "denied". Wrong arguments raise TypeError or ValueError instead.
 
     Attributes:
         reason: The cause, for programs. It is None if the error comes from the connection.

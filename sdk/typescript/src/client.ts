@@ -85,6 +85,13 @@ export interface Write {
   readonly ifAbsent?: readonly Filter[];
   /** The write fails if one of its tuples was written or deleted after this consistency token. */
   readonly ifUnchangedSince?: string;
+  /**
+   * The write commits only if each of these checks is allowed on the state just before it. A denied or conditional check throws the
+   * reason NOT_ALLOWED. The key needs the scope "check", too. Passing undefined or an empty list is an error, because it would check nothing.
+   */
+  readonly ifAllowed?: readonly Check[];
+  /** Tuples that count as stored for the checks in ifAllowed. They are not written. */
+  readonly contextual?: readonly Tuple[];
   /** Watches return this value with the changes. */
   readonly metadata?: model.Context;
   /** One line for the audit trail. */
@@ -305,9 +312,9 @@ export class Client {
   write(write: NonEmptyWrite, options?: CallOptions): Promise<WriteResult & { readonly token: string }>;
   write(write: Write, options?: CallOptions): Promise<WriteResult>;
   async write(write: Write, options: CallOptions = {}): Promise<WriteResult> {
-    const { reason, requestId: givenId, ...change } = write;
+    const { reason, requestId: givenId } = write;
     const call = this.#call("TupleService/Write", options, reason);
-    const request = { tenant: call.tenant, ...encodeWrite(change) };
+    const request = { tenant: call.tenant, ...encodeWrite(write) };
     if (request.updates.length + request.preconditions.length === 0) return { token: undefined, created: 0, changed: 0, deleted: 0, unchanged: 0 };
     for (let mayAdjustClock = !givenId; ; mayAdjustClock = false) {
       const requestId = givenId || newRequestId(Date.now() + this.#clockOffsetMs);
@@ -602,8 +609,16 @@ function endedEarly(): PembaError {
   return new PembaError("unavailable", "the response has ended before it was complete");
 }
 
-function encodeWrite({ create, touch, delete: remove, replace, ifMatch = [], ifAbsent = [], ifUnchangedSince, metadata, ...rest }: Write) {
+function encodeWrite(write: Write) {
+  const {
+    create, touch, delete: remove, replace, ifMatch = [], ifAbsent = [], ifUnchangedSince, ifAllowed = [], contextual = [], metadata,
+    reason: _reason, requestId: _requestId, ...rest
+  } = write;
   model.refuseUnknown("a write", rest);
+  const contextualTuples = contextual.map(model.encodeTuple);
+  const checks = [...ifAllowed].map((check) => ({ allowed: { ...model.encodeCheck(check), contextualTuples } }));
+  if (checks.length === 0 && "ifAllowed" in write) throw new TypeError("ifAllowed has no checks; omit it to write without a check");
+  if (checks.length === 0 && contextualTuples.length > 0) throw new TypeError("the contextual tuples of a write need a check in ifAllowed");
   const updates = (operation: string, tuples: readonly Tuple[] = []) => tuples.map((tuple) => ({ operation, tuple: model.encodeTuple(tuple) }));
   return {
     updates: [
@@ -614,6 +629,7 @@ function encodeWrite({ create, touch, delete: remove, replace, ifMatch = [], ifA
       ...ifMatch.map((filter) => ({ tuplesMatch: model.encodeFilter(filter) })),
       ...ifAbsent.map((filter) => ({ tuplesAbsent: model.encodeFilter(filter) })),
       ...(ifUnchangedSince === undefined ? [] : [{ updatesUnchanged: ifUnchangedSince }]),
+      ...checks,
     ],
     metadataJson: model.encodeContext(metadata),
   };

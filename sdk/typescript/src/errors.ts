@@ -17,7 +17,7 @@ type Details = Partial<Pick<PembaError, "reason" | "field" | "metadata" | "url" 
 /** Marks the errors of every copy of this package. A program can load it both as an ES module and as CommonJS. */
 const BRAND = Symbol.for("@pemba-authz/client.PembaError");
 
-/** A failure of a node or of the connection. It never means "denied". Wrong arguments cause a TypeError instead. */
+/** A failure of a node or of the connection. Only the reason NOT_ALLOWED means "denied". Wrong arguments cause a TypeError instead. */
 export class PembaError extends Error {
   override readonly name = "PembaError";
   readonly code: Code;

@@ -17,6 +17,7 @@ export interface MiddlewareOptions {
 /**
  * Returns middleware that passes a request on only if the check that rule returns for it is allowed. Otherwise it responds with
  * 401 for an unknown caller, 400 for a malformed ID, 403 for a denial, or 503 if an error prevents a decision.
+ * The permission can be revoked while the route runs, so a route that writes tuples passes its check in ifAllowed.
  */
 export function requirePermission<Request>(
   client: Pick<Client, "check">,

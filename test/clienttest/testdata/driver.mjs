@@ -76,6 +76,19 @@ const commands = {
     const { decision, text } = await client.explain(checkOf(user, `${document}/view`));
     return `${decision} ${text.split("\n")[0]}`;
   },
+  async authorized(operation, document, user, actor, hour, contextual, ...texts) {
+    try {
+      const { created, deleted, token } = await client.write({
+        ...(operation !== "-" && { [operation]: [viewer(document, user)] }),
+        ifAllowed: texts.map((text) => ({ ...checkOf(actor, text), context: hour === "-" ? undefined : { hour: Number(hour) } })),
+        contextual: contextual === "-" ? [] : [viewer(contextual, actor)],
+      });
+      return `+${created} -${deleted} ${token}`;
+    } catch (error) {
+      if (error.reason !== "NOT_ALLOWED") throw error;
+      return `${describe(error)} ${error.field}`;
+    }
+  },
   async write(operation, document, user, absent) {
     const { created, deleted, token } = await client.write({ [operation]: [viewer(document, user)], ifAbsent: absent && [documentOf(absent)] });
     return `+${created} -${deleted} ${token}`;
@@ -161,6 +174,12 @@ const commands = {
       () => client.check(check, { contextual: tuple }),
       () => client.check(check, { contextual: new Set([tuple]) }),
       () => client.check({ ...check, context: { hour: NaN } }),
+      ...[undefined, null, [], check, [undefined], [{ ...check, tenant: "other" }]].map((ifAllowed) => () => client.write({ touch: [tuple], ifAllowed })),
+      () => client.write({ touch: [tuple] }, { ifAllowed: [check] }),
+      () => client.write({ touch: [tuple], contextual: [tuple] }),
+      () => client.deleteMatching(documentOf("plan"), { ifAllowed: [check] }),
+      () => client.deleteObject(documentOf("plan"), { ifAllowed: [check] }),
+      () => client.offboard(userOf("ann"), { ifAllowed: [check] }),
       () => client.write({ touch: [{ ...tuple, expiry: new Date() }] }),
       () => client.write({ touch: [{ ...tuple, caveat: { name: "on_duty", contxt: {} } }] }),
       () => client.write({ touch: [tuple], remove: [viewer("plan", "ben")] }),

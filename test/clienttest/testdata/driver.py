@@ -59,6 +59,10 @@ def removal_text(r):
     return f"deleted={','.join(t.object.id for t in r.deleted)} kept={','.join(k.tuple.object.id for k in r.kept)} {r.token}"
 
 
+def viewer(document, user):
+    return Tuple(Object("document", document), "viewer", Subject("user", user))
+
+
 class Driver:
     edge_config = {}
 
@@ -122,8 +126,21 @@ class Driver:
         explanation = wait(self.client.explain(check_of(user, f"{document}/view")))
         return f"{explanation.decision} {explanation.text.splitlines()[0]}"
 
+    def authorized(self, operation, document, user, actor, hour, contextual, *texts):
+        updates = {} if operation == "-" else {operation: [viewer(document, user)]}
+        # Iterators can be read only once, but every check and every attempt needs their values.
+        checks = (check_of(actor, text, None if hour == "-" else {"hour": int(hour)}) for text in texts)
+        tuples = iter([] if contextual == "-" else [viewer(contextual, actor)])
+        try:
+            result = wait(self.client.write(**updates, if_allowed=checks, contextual=tuples))
+        except pemba.PembaError as error:
+            if error.reason != "NOT_ALLOWED":
+                raise
+            return f"{describe(error)} {error.field}"
+        return f"+{result.created} -{result.deleted} {result.token}"
+
     def write(self, operation, document, user, *absent):
-        updates = {operation: [Tuple(Object("document", document), "viewer", Subject("user", user))]}
+        updates = {operation: [viewer(document, user)]}
         result = wait(self.client.write(**updates, if_absent=[Filter(type="document", id=id) for id in absent]))
         return f"+{result.created} -{result.deleted} {result.token}"
 
@@ -204,6 +221,10 @@ class Driver:
             lambda: wait(client.check(check, tenant=None)),
             lambda: wait(client.batch_check([], tenant=None)),
             lambda: wait(client.write(tenant=None)),
+            lambda: wait(client.write(touch=[viewer("plan", "ann")], if_allowed=None)),
+            lambda: wait(client.write(touch=[viewer("plan", "ann")], if_allowed=iter([]))),
+            lambda: wait(client.write(touch=[viewer("plan", "ann")], if_allowed=check)),
+            lambda: wait(client.write(touch=[viewer("plan", "ann")], contextual=[viewer("plan", "ann")])),
             lambda: wait(client.search(ObjectQuery("document", "view", check.subject), rows=None, id=str, page_size=1, tenant=None)),
             lambda: take(client.watch(tenant=None), 1),
             lambda: wait(client.check(check, consistency=pemba.AtLeast(wait(client.write()).token))),
