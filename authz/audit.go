@@ -253,6 +253,9 @@ func (tn *Tenant) addWritten(ctx context.Context, v store.View, t *task, e *Expl
 		case !since.IsZero():
 			text = "before " + since.Format(time.RFC3339)
 		}
+		if r != nil && len(r.Checks) > 0 {
+			text += ", authorized by " + strings.Join(r.Checks, " and ")
+		}
 		if r != nil && r.Reason != "" {
 			text += fmt.Sprintf(", reason %q", r.Reason)
 		}

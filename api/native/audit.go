@@ -161,11 +161,8 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 	out := &pembav1.AuditRecord{
 		Id: r.ID, Kind: auditKinds[r.Kind], Time: timestamppb.New(r.Time), Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, Address: r.Address,
 		RequestId: r.RequestID, Deleted: protoTuples(r.Deleted), Written: protoTuples(r.Written), RecordKeys: r.Records, Schema: r.Schema, Event: r.Event,
-		AfterRevision: r.After, TokenBefore: r.TokenBefore, TokenAfter: r.TokenAfter,
+		AfterRevision: r.After, TokenBefore: r.TokenBefore, TokenAfter: r.TokenAfter, Checks: protoChecks(r.Checks),
 		MetadataJson: r.Metadata, MetadataCut: r.IsMetadataCut, ContextsOmitted: r.HasOmittedContexts, CorrelationId: r.CorrelationID,
-	}
-	for _, check := range protoTuples(r.Checks) {
-		out.Checks = append(out.Checks, &pembav1.AuditCheck{Object: check.GetObject(), Permission: check.GetRelation(), Subject: check.GetSubject()})
 	}
 	// Only records that describe calls have a count.
 	if r.Count > 0 {
@@ -192,6 +189,14 @@ func protoTuples(texts []string) []*pembav1.Tuple {
 	for _, text := range texts {
 		t, _ := tuple.ParseTuple(text)
 		out = append(out, tuplepb.Tuple(t))
+	}
+	return out
+}
+
+// protoChecks converts the checks of an audit record, which have the same text form as tuples.
+func protoChecks(texts []string) (out []*pembav1.AuditCheck) {
+	for _, check := range protoTuples(texts) {
+		out = append(out, &pembav1.AuditCheck{Object: check.GetObject(), Permission: check.GetRelation(), Subject: check.GetSubject()})
 	}
 	return out
 }

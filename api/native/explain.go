@@ -226,7 +226,7 @@ func protoPaths(e *authz.Explained, paths []authz.Path) []*pembav1.Reason_Path {
 		for _, s := range p {
 			t := &pembav1.Reason_PathTuple{Tuple: tuplepb.Tuple(*s.Tuple), Expired: s.Expired, Contextual: s.Contextual, Caveat: protoCaveatUse(s.Caveat)}
 			if r := e.Written[s.Tuple.Key()]; r != nil && !s.Contextual {
-				t.Written = &pembav1.Reason_Written{Time: timestamppb.New(r.Time), Caller: r.Caller, Revision: r.Revision, Reason: r.Reason}
+				t.Written = &pembav1.Reason_Written{Time: timestamppb.New(r.Time), Caller: r.Caller, Revision: r.Revision, Reason: r.Reason, Checks: protoChecks(r.Checks)}
 			}
 			out[i].Tuples = append(out[i].Tuples, t)
 		}

@@ -294,6 +294,19 @@ test("the audit trail and the cluster", async ({ page, visit }) => {
   await review(page, "shortcuts");
 });
 
+test("an authorized write shows which user made it", async ({ page, visit, company }) => {
+  const grant = "team:payroll#member@user:newcomer";
+  company.run(["tuple", "write", grant, "--if-allowed", "document:salaries#view@user:emma"]);
+  await visit(ask("newcomer"));
+  await page.getByRole("button", { name: "Who wrote this?" }).click();
+  await expect(page.locator("figcaption")).toContainText("by admin; authorized by user:emma (view on document:salaries)");
+  await review(page, "ask-authorized");
+  await visit("audit");
+  await expect(page.getByRole("row").filter({ hasText: "newcomer" })).toContainText("Authorized by: user:emma (view on document:salaries)");
+  await review(page, "audit-authorized");
+  company.run(["tuple", "delete", grant]);
+});
+
 test("a viewer can change nothing", async ({ page, visit, company }) => {
   const controls = page.getByRole("button", { name: /Add|Delete|Review…|Offboard|apply|Who wrote/ });
   await visit(ask("emma"), "viewer");

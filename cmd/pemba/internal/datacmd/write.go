@@ -23,8 +23,13 @@ type writeOptions struct {
 	// unchangedSince is the value of --if-unchanged-since.
 	unchangedSince string
 
+	ifAllowed ifAllowedFlags
+
 	allowOlderModels bool
 }
+
+// isAtomic reports whether all tuples must go into one write.
+func (o *writeOptions) isAtomic() bool { return o.op == client.Replace || o.ifAllowed.isSet() }
 
 // addOlderModelsFlag adds the flag that sets bulk.Config.AllowOlderModels.
 func addOlderModelsFlag(cmd *cobra.Command, value *bool) {
@@ -34,16 +39,20 @@ func addOlderModelsFlag(cmd *cobra.Command, value *bool) {
 
 func (o *writeOptions) add(env *cli.Env, cmd *cobra.Command) {
 	env.AddReasonFlag(cmd)
+	o.ifAllowed.add(cmd)
 	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
 	cmd.Flags().BoolVar(&o.print, "print", false,
 		"print each tuple when it is durable, instead of the consistency token; standard input is then written as it arrives, in its own order")
 }
 
 // config translates the flags. It allows an unsafe order, because the command warns of it instead.
-func (o *writeOptions) config(stdio *cli.IO) bulk.Config {
-	config := bulk.Config{BatchSize: o.batch, AllowUnsafe: true, AllowOlderModels: o.allowOlderModels}
-	if o.op == client.Replace {
-		// A replacement must be one atomic write, so allow the largest batch.
+func (o *writeOptions) config(stdio *cli.IO) (bulk.Config, error) {
+	checks, err := o.ifAllowed.parse()
+	if err != nil {
+		return bulk.Config{}, err
+	}
+	config := bulk.Config{BatchSize: o.batch, AllowUnsafe: true, AllowOlderModels: o.allowOlderModels, IfAllowed: checks}
+	if o.isAtomic() {
 		config.BatchSize = bulk.MaxBatchSize
 	}
 	if o.unchangedSince != "" {
@@ -56,7 +65,7 @@ func (o *writeOptions) config(stdio *cli.IO) bulk.Config {
 			}
 		}
 	}
-	return config
+	return config, nil
 }
 
 // writeTuples applies the operation to the tuples that args name, and prints the result.
@@ -64,11 +73,15 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	if err := checkBatch(o.batch); err != nil {
 		return err
 	}
+	config, err := o.config(env.IO)
+	if err != nil {
+		return err
+	}
 	readsStdin := slices.Contains(args, "-")
-	if readsStdin && o.print && o.op != client.Replace {
+	if readsStdin && o.print && !o.isAtomic() {
 		// A program may wait for its tuples to be printed before it sends more.
 		cli.Warnf(env.Err, "with --print, tuples are written in the order of the input; put those that take access away first")
-		plan, err := bulk.NewUnorderedPlan(s.Client, parseUpdates(expandArgs(args, cli.Lines(ctx, env.In)), o.op), o.config(env.IO))
+		plan, err := bulk.NewUnorderedPlan(s.Client, parseUpdates(expandArgs(args, cli.Lines(ctx, env.In)), o.op), config)
 		if err != nil {
 			return err
 		}
@@ -84,7 +97,11 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 		defer release()
 		stdin = cli.FileLines(ctx, data, "")
 	}
-	plan, err := bulk.NewPlan(ctx, s.Client, parseUpdates(expandArgs(args, stdin), o.op), o.config(env.IO))
+	plan, err := bulk.NewPlan(ctx, s.Client, parseUpdates(expandArgs(args, stdin), o.op), config)
+	if errors.Is(err, bulk.ErrAuthorizedNotAtomic) {
+		return fmt.Errorf("--if-allowed is one atomic write of up to %d different tuples and %d KiB; change fewer tuples at a time",
+			bulk.MaxBatchSize, bulk.MaxBatchBytes>>10)
+	}
 	if errors.Is(err, bulk.ErrReplaceNotAtomic) {
 		return fmt.Errorf("--replace is one atomic write of up to %d different tuples and %d KiB; replace fewer relations at a time",
 			bulk.MaxBatchSize, bulk.MaxBatchBytes>>10)

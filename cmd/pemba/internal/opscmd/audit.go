@@ -35,7 +35,9 @@ tenants, members and IAM data, and every refused call. A refused call had no val
 credentials or no right to call; a denied check is an answer and is not recorded.
 "+ TUPLE" is a tuple that is new or has a new caveat or expiry, "- TUPLE" is one that was
 deleted or replaced. "tokens" are the consistency tokens before and after a write, for "pemba
-tuple undo". "reason" is the --reason of the change. Values of IAM records are never recorded.
+tuple undo". "reason" is the --reason of the change. "authorized by" is a permission check
+that was part of the write; it shows on whose behalf the caller acted. Values of IAM records
+are never recorded.
 
 With --json, each record is one line, and some have a token: --from TOKEN continues after
 that record on any node. If the connection breaks, the command resumes automatically.
@@ -238,6 +240,9 @@ func recordText(record *audit.Record) cli.Text {
 		return cli.Plain.Text(b.String())
 	}
 	fmt.Fprintf(&b, ": %s %s, revision %d\n", kindTexts[r.Kind], r.Tenant, r.Revision)
+	for _, check := range r.Checks {
+		b.WriteString("  authorized by " + cli.Escape(check, "") + "\n")
+	}
 	if r.Reason != "" {
 		b.WriteString("  reason " + cli.Escape(r.Reason, "") + "\n")
 	}
@@ -297,6 +302,10 @@ func recordFrom(p *pb.AuditRecord) audit.Record {
 		Address: p.GetAddress(), RequestID: p.GetRequestId(), Records: p.GetRecordKeys(), Schema: p.GetSchema(), Event: p.GetEvent(), After: p.GetAfterRevision(),
 		TokenBefore: p.GetTokenBefore(), TokenAfter: p.GetTokenAfter(), Message: p.GetTimeChange(), CorrelationID: p.GetCorrelationId(),
 		Reason: p.GetReason(), Metadata: p.GetMetadataJson(), IsMetadataCut: p.GetMetadataCut(), HasOmittedContexts: p.GetContextsOmitted(),
+	}
+	for _, c := range p.GetChecks() {
+		check := &pb.Tuple{Object: c.GetObject(), Relation: c.GetPermission(), Subject: c.GetSubject()}
+		r.Checks = append(r.Checks, tuplepb.From(check).String())
 	}
 	for _, t := range p.GetDeleted() {
 		r.Deleted = append(r.Deleted, tuplepb.From(t).String())

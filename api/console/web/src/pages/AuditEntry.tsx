@@ -6,7 +6,7 @@ import { useState } from "react";
 import { api } from "../api/engine";
 import { useRead, useSession } from "../api/session";
 import { AuditRecordSchema, AuditRecord_Kind as Kind, type AuditRecord } from "../gen/pemba/v1/audit_service_pb";
-import { tupleText } from "../tuples/names";
+import { checkText, tupleText } from "../tuples/names";
 import { TupleLine } from "../tuples/parts";
 import { Button, download } from "../ui/Button";
 import { Dialog } from "../ui/Dialog";
@@ -53,6 +53,11 @@ export function Details({ record: r }: { record: AuditRecord }) {
           <span className="muted">Reason:</span> <bdi>{visible(r.reason)}</bdi>
         </p>
       )}
+      {r.checks.map((check, i) => (
+        <p key={i}>
+          <span className="muted">Authorized by:</span> <Name max={160}>{checkText(check)}</Name>
+        </p>
+      ))}
       {(
         [
           ["delete", r.deleted],

@@ -13,7 +13,7 @@ import {
 import { Badge } from "../ui/layout";
 import { Alert } from "../ui/states";
 import { utc, visible } from "../ui/text";
-import { keyOf, type Named } from "./names";
+import { checkText, keyOf, type Named } from "./names";
 import { Id, TupleKey } from "./parts";
 
 type Step = Reason_PathTuple;
@@ -142,6 +142,7 @@ function notesOf({ tuple, expired, caveat, written }: Step, audit?: { since?: Ti
   }
   if (written) notes.push(`written ${utc(written.time!)}` + (written.caller && ` by ${written.caller}`));
   else if (audit) notes.push(audit.since ? `written before ${utc(audit.since)}` : "written at an unknown time");
+  if (written?.checks.length) notes.push(`authorized by ${written.checks.map(checkText).join(", ")}`);
   if (written?.reason) notes.push(`reason: ${written.reason}`);
   return notes.join("; ");
 }

@@ -2,7 +2,7 @@
 
 import { timestampDate } from "@bufbuild/protobuf/wkt";
 import type { ObjectType } from "../gen/pemba/v1/schema_service_pb";
-import type { Tuple } from "../gen/pemba/v1/tuple_pb";
+import type { AuditCheck, Tuple } from "../gen/pemba/v1/tuple_pb";
 
 export interface Named {
   type: string;
@@ -46,6 +46,9 @@ export function searchOf(types: ObjectType[], text: string) {
 export const nameOf = ({ type, id, relation }: Named) => `${type}:${id}` + (relation ? "#" + relation : "");
 
 export const keyOf = (tuple: Tuple) => `${nameOf(tuple.object!)}#${tuple.relation}@${nameOf(tuple.subject!)}`;
+
+/** Describes a check of an authorized write, as in "user:ann (share on document:plan)". */
+export const checkText = (check: AuditCheck) => `${nameOf(check.subject!)} (${check.permission} on ${nameOf(check.object!)})`;
 
 /** Returns a tuple as "pemba tuple write" reads it. */
 export function tupleText(tuple: Tuple) {

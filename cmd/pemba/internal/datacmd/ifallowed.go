@@ -1,0 +1,72 @@
+package datacmd
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// ifAllowedHelp is part of the help of the commands that have --if-allowed.
+const ifAllowedHelp = `Use --if-allowed to act on behalf of a user. The listed tuples then change in one atomic
+write, which commits only if each check is allowed at that moment. The key also needs the
+scope check.`
+
+// ifAllowedFlags holds the flags that describe the checks of an authorized write.
+type ifAllowedFlags struct {
+	checks     []string
+	context    string
+	contextual []string
+}
+
+func (f *ifAllowedFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringArrayVar(&f.checks, "if-allowed", nil, "fail unless this `CHECK`, written as object#permission@subject, is allowed; can be repeated")
+	cmd.Flags().StringVar(&f.context, "context", "", "caveat context of the checks, a `JSON` object")
+	cmd.Flags().StringArrayVar(&f.contextual, "contextual", nil, "contextual `TUPLE` of the checks, which is not written; can be repeated")
+	cli.OnlyWith(cmd, cli.Setting{Flag: "if-allowed"}, "context", "contextual")
+}
+
+// isSet reports whether the command line asks for an authorized write.
+func (f *ifAllowedFlags) isSet() bool { return len(f.checks) > 0 }
+
+// validateArgs rejects --batch, because an authorized write is never split. It is a cobra.PositionalArgs.
+func (f *ifAllowedFlags) validateArgs(cmd *cobra.Command, _ []string) error {
+	if !f.isSet() {
+		return nil
+	}
+	return cli.RefuseFlags(cmd, "with --if-allowed", "batch")
+}
+
+// parse returns the checks, each with the context and the contextual tuples.
+func (f *ifAllowedFlags) parse() ([]client.CheckRequest, error) {
+	var values map[string]any
+	if f.context != "" {
+		var err error
+		if values, err = tuple.DecodeContext([]byte(f.context)); err != nil {
+			return nil, fmt.Errorf("--context: %w", err)
+		}
+	}
+	var contextual []tuple.Tuple
+	for _, text := range f.contextual {
+		t, err := tuple.ParseTuple(text)
+		if err != nil {
+			return nil, fmt.Errorf("--contextual: %w", err)
+		}
+		contextual = append(contextual, t)
+	}
+	var checks []client.CheckRequest
+	for _, text := range f.checks {
+		t, err := tuple.ParseTuple(text)
+		if err != nil {
+			return nil, fmt.Errorf("--if-allowed needs a check such as doc:readme#share@user:ann: %w", err)
+		}
+		if t.Caveat != "" || t.Expires != 0 {
+			return nil, fmt.Errorf("--if-allowed %q: a check has no caveat or expiry; pass caveat parameters with --context", text)
+		}
+		checks = append(checks, client.CheckRequest{Object: t.Object, Permission: t.Relation, Subject: t.Subject, Context: values, Contextual: contextual})
+	}
+	return checks, nil
+}
