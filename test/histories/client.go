@@ -108,12 +108,17 @@ func (c *client) expect(action string, n *node, err error) {
 	}
 }
 
-// write applies the updates in one request and records the write in the history. It retries on
+// write applies the updates in one request, as send describes.
+func (c *client) write(ctx context.Context, updates ...*pb.Update) *write {
+	return c.send(ctx, &write{request: &pb.WriteRequest{Updates: updates}})
+}
+
+// send sends w.request with a new request ID, records w in the history, and returns w. It retries on
 // random nodes until the outcome is known or ctx ends. One write in ten is never retried, so that
 // the history also contains writes with an unknown outcome.
-func (c *client) write(ctx context.Context, updates ...*pb.Update) *write {
-	request := &pb.WriteRequest{Updates: updates, RequestId: c.newRequestID()}
-	w := &write{request: request, updates: updatesOf(request)}
+func (c *client) send(ctx context.Context, w *write) *write {
+	w.request.RequestId = c.newRequestID()
+	w.updates = updatesOf(w.request)
 	w.operation = operation{client: c.number, call: c.history.now(), ret: never}
 	c.history.addWrite(w)
 	neverRetry := c.rand.IntN(10) == 0
@@ -139,7 +144,7 @@ func (c *client) newRequestID() string {
 	return id.String()
 }
 
-// attempt sends w to a random node and reports whether the outcome of w is now known. The caller
+// attempt sends w to a random node and reports whether w needs no further attempt. The caller
 // sets maybeApplied if an earlier attempt may have succeeded. In that case, a refusal is final only
 // if the whole cluster has decided it.
 func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool {
@@ -148,8 +153,15 @@ func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool 
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	reply, err := pb.NewTupleServiceClient(c.cluster.conns[n.index]).Write(ctx, w.request)
-	c.expect("write", n, err)
 	c.lastErr = err
+	isDenied := w.permission != noCheck && reasonOf(err) == apierr.NotAllowed
+	if !isDenied {
+		c.expect("write", n, err)
+	} else if maybeApplied {
+		// A denial is not stored under the request ID, so an earlier attempt may still commit.
+		w.abandoned = true
+		return true
+	}
 	o, decided := outcomeOf(err)
 	if !decided && (maybeApplied || o == unknown) {
 		return false
@@ -163,6 +175,7 @@ func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool 
 		w.isIdle = reply.GetCounts().GetUnchanged() == uint64(len(w.updates))
 	}
 	w.outcome = o
+	w.isDenied = isDenied
 	w.exists = decided && o == refused
 	w.ret = c.history.now()
 	return true

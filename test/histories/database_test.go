@@ -118,7 +118,7 @@ func (m *databaseNemesis) cutCommits(ctx context.Context) {
 		select {
 		case r := <-caught:
 			m.cutCommit(ctx, r)
-		case <-wait.Done():
+		case <-limited.Done():
 		}
 		cancel()
 	}

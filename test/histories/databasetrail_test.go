@@ -148,7 +148,10 @@ func compareWithRaft(ctx context.Context, t *testing.T, r *run, trail []*pb.Audi
 			continue
 		}
 		// The original ID may be too old by now.
-		reply, err := pb.NewTupleServiceClient(raft.conns[0]).Write(ctx, newWrite("", w.request.GetUpdates()...))
+		request := newWrite("", w.request.GetUpdates()...)
+		// The replay is serial, so it also verifies each check on the state just before its write.
+		request.Preconditions = w.request.GetPreconditions()
+		reply, err := pb.NewTupleServiceClient(raft.conns[0]).Write(ctx, request)
 		if err != nil {
 			return []string{fmt.Sprintf("Raft refuses the write of the record %v: %v", record, err)}
 		}

@@ -91,6 +91,10 @@ type write struct {
 	outcome outcome
 	// exists is set if the write was refused because a tuple that it creates already exists.
 	exists bool
+	// permission is what an authorized write checks, and noCheck for other writes.
+	permission registerPermission
+	// isDenied is set if the write was refused because its check was not allowed.
+	isDenied bool
 	// isIdle is set if the write has changed nothing. Without room, a repeated deletion or ban succeeds without a revision of its own.
 	isIdle bool
 	// abandoned is set if the client chose not to retry, so the outcome remains unknown.

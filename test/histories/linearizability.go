@@ -17,12 +17,19 @@ type registerInput struct {
 	create   bool
 	// value is the value that a write stores. A deletion stores "".
 	value string
+	// permission is what an authorized write checks.
+	permission registerPermission
+	// isHidden marks a write whose outcome is unknown and whose value appears in no revision. Either it had
+	// no effect, or a later write of the same revision replaced it. It matters only if it filled an empty register.
+	isHidden bool
 }
 
 // registerOutput is the result of an operation.
 type registerOutput struct {
 	value  string // the value that a read returned
 	exists bool   // set if a create failed because the register exists
+	// isDenied is set if an authorized write was not allowed.
+	isDenied bool
 }
 
 // register tells porcupine how a register behaves. The state is the register's value, or "" if the
@@ -46,6 +53,10 @@ var register = porcupine.Model{
 		switch {
 		case !in.write:
 			return out.value == state, state
+		case in.isHidden && (state != "" || in.permission == overwrite):
+			return true, state
+		case out.isDenied || !in.permission.isAllowed(state.(string)):
+			return out.isDenied != in.permission.isAllowed(state.(string)), state
 		case in.create && out.exists:
 			return state != "", state
 		case in.create && state != "":
@@ -88,7 +99,12 @@ func (v *verifier) notLinearizable() []string {
 			})
 		}
 	}
-	v.order = porcupine.CheckOperationsTimeout(register, all, linearizeTimeout)
+	// Hidden writes are rarely needed and make the search much slower, so the first search omits them.
+	visible := slices.DeleteFunc(slices.Clone(all), func(o porcupine.Operation) bool { return o.Input.(registerInput).isHidden })
+	v.order = porcupine.CheckOperationsTimeout(register, visible, linearizeTimeout)
+	if v.order == porcupine.Illegal && len(visible) < len(all) {
+		v.order = porcupine.CheckOperationsTimeout(register, all, linearizeTimeout)
+	}
 	if v.order == porcupine.Illegal {
 		return []string{fmt.Sprintf("there is no order of the %d operations on registers", len(all))}
 	}
@@ -109,26 +125,23 @@ func (v *verifier) firstSeen() map[string]timestamp {
 	return seen
 }
 
-// registerWrites converts w to porcupine operations, one for each register that w updates. It omits
-// an update whose outcome is unknown and whose value appears in no revision.
+// registerWrites converts w to porcupine operations, one for each register that w updates.
 func (v *verifier) registerWrites(w *write) []porcupine.Operation {
 	var out []porcupine.Operation
-	if w.outcome == refused && !w.exists {
+	if w.outcome == refused && !w.exists && !w.isDenied {
 		return nil
 	}
 	for _, u := range w.updates {
 		if u.key.Object.Type != "register" {
 			continue
 		}
-		in := registerInput{register: u.key.Object.ID, write: true, create: u.create}
+		in := registerInput{register: u.key.Object.ID, write: true, create: u.create, permission: w.permission}
 		if u.content.present {
 			in.value = valueOf(u.content.withKey(u.key))
 		}
-		if w.outcome == unknown && u.content.present && !v.isInLog(u) {
-			continue
-		}
+		in.isHidden = w.outcome == unknown && u.content.present && !v.isInLog(u)
 		out = append(out, porcupine.Operation{ClientId: w.client, Call: int64(w.call), Return: int64(w.ret),
-			Input: in, Output: registerOutput{exists: w.exists}})
+			Input: in, Output: registerOutput{exists: w.exists, isDenied: w.isDenied}})
 	}
 	return out
 }

@@ -182,6 +182,7 @@ func (r *run) work(ctx context.Context) error {
 		}
 	}
 	start(3, (*client).setRegisters)
+	start(2, (*client).setRegistersIfAllowed)
 	start(2, (*client).readRegisters)
 	start(2, (*client).changeWorld)
 	start(2, (*client).askQuestions)
@@ -453,5 +454,6 @@ func (r *run) summary(v *verifier) string {
 	fmt.Fprintf(&b, "%d revisions, %d terms; writes: %v; reads %d, checks %d (%d by replicas and edges), by level: %v; "+
 		"watchers moved %d times; %d tenants; %d backups; %d statuses; order: %s",
 		len(v.log), len(terms), outcomes, len(h.reads), len(h.checks), replicas, levels, reconnections, len(h.tenants), len(h.backups), len(h.statuses), v.order)
+	b.WriteString("; " + h.authorizedSummary())
 	return b.String()
 }

@@ -72,6 +72,7 @@ func (v *verifier) verify() []string {
 	v.report("order of revisions", v.unordered())
 	v.report("unexplained change", v.unexplained())
 	v.report("acknowledged write", v.lostWrites())
+	v.report("authorized write", v.unauthorizedWrites())
 	v.report("read", v.wrongReads())
 	v.report("answer", v.wrongAnswers())
 	v.report("backup", v.wrongBackups())

@@ -30,6 +30,7 @@ func validHistory() *verifier {
 	add(12, 20, touch(registerTuple(0, "b")))
 	add(13, 30, touch(access))
 	add(14, 40, remove(access))
+	h.writes[0].permission, h.writes[1].permission = claim, overwrite
 	for i, value := range []string{"a", "b"} {
 		rev := uint64(11 + i)
 		h.reads = append(h.reads, &read{operation: operation{client: 2, node: "n2", call: timestamp(16 + 10*i), ret: timestamp(18 + 10*i), rev: rev},
@@ -58,6 +59,16 @@ func TestVerifier_AcceptsAValidHistory(t *testing.T) {
 	}
 }
 
+func TestVerifier_AcceptsAGrantThatWasReplacedWithinItsRevision(t *testing.T) {
+	v := validHistory()
+	v.history.writes[0].permission = overwrite
+	request := &pb.WriteRequest{Updates: []*pb.Update{touch(registerTuple(0, "hidden"))}}
+	v.history.addWrite(&write{operation: operation{call: 9, ret: never}, request: request, updates: updatesOf(request)})
+	if found := v.verify(); found != nil {
+		t.Errorf("got the findings %q, want none", found)
+	}
+}
+
 func TestVerifier_FindsWhatIsWrong(t *testing.T) {
 	for name, c := range map[string]struct {
 		spoil func(*verifier)
@@ -74,6 +85,13 @@ func TestVerifier_FindsWhatIsWrong(t *testing.T) {
 		}, "unexplained change"},
 		"a refused write that has happened": {func(v *verifier) { v.history.writes[1].outcome = refused }, "unexplained change"},
 		"a write that nobody made":          {func(v *verifier) { v.history.writes = v.history.writes[1:] }, "unexplained change"},
+		"a commit without a grant":          {func(v *verifier) { v.history.writes[0].permission = overwrite }, "authorized write"},
+		"a commit despite a ban":            {func(v *verifier) { v.history.writes[1].permission = claim }, "linearizability"},
+		"a denial from stale data": {func(v *verifier) {
+			w := *v.history.writes[1]
+			w.outcome, w.isDenied = refused, true
+			v.history.addWrite(&w)
+		}, "linearizability"},
 		"a stale read": {func(v *verifier) {
 			v.history.reads[1].rev, v.history.reads[1].values = 11, v.history.reads[0].values
 		}, "real time"},

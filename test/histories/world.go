@@ -25,6 +25,9 @@ definition user {}
 
 definition register {
 	relation value: user with tagged
+	relation claimant: user
+	permission overwrite = value
+	permission claim = claimant - value
 }
 
 definition gate {
