@@ -37,8 +37,8 @@
 #   - Checking a building block. "_gives_comment" on a role is allowed for everybody, and
 #     "_edit_access" is allowed for a suspended member. Check "comment" or "edit".
 #   - Writing a binding without a check. The schema cannot ensure that the role, the project
-#     and the team belong to one customer. So first check "assign" on the role, "manage" on
-#     the project, and "mention" on the team.
+#     and the team belong to one customer. So the write must check "assign" on the role, "manage"
+#     on the project, and "mention" on the team. See docs/guides/conditional-writes.md.
 #   - Leaving the tuples of a former member. Deleting their built-in role ends their access
 #     as a member, but their other tuples count again if they return.
 #   - Checking old data after a suspension. See docs/consistency.md.

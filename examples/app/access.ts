@@ -1,6 +1,7 @@
 // The client, and the checks that all routes share.
 
-import { Client, type Check } from "@pemba-authz/client";
+import { Client, type Check, type Consistency, type Filter, type ObjectRef, type Tuple } from "@pemba-authz/client";
+import { folders, nameOf, projects } from "./database.js";
 import * as policy from "./policy.js";
 
 // With readYourWrites, a page that is loaded after a change shows that change.
@@ -36,17 +37,43 @@ export function find<Row>(table: Map<string, Row>, id: string): Row {
 }
 
 /** Answers checks in one batch, and throws if one of them has no decision. */
-export async function checkAll(checks: Check[]): Promise<boolean[]> {
-  const { results } = await pemba.batchCheck(checks);
+export async function checkAll(checks: Check[], consistency?: Consistency): Promise<boolean[]> {
+  const { results } = await pemba.batchCheck(checks, { consistency });
   return results.map((result) => {
     if (result.error) throw result.error;
     return result.allowed;
   });
 }
 
-/** Throws unless all checks are allowed. */
+export const notAllowed = () => new Refusal(403, "You are not allowed to do this.");
+
+/**
+ * Throws unless all checks are allowed. It guards reads, and changes of the application's own data. A route that changes tuples must
+ * pass its checks to the write as ifAllowed, because a permission can be revoked between two calls.
+ */
 export async function requireAll(...checks: Check[]): Promise<void> {
-  if ((await checkAll(checks)).includes(false)) throw new Refusal(403, "You are not allowed to do this.");
+  if ((await checkAll(checks, "latest")).includes(false)) throw notAllowed();
+}
+
+/** Returns the tuples that match a filter now. */
+export async function read(filter: Filter): Promise<Tuple[]> {
+  const tuples = [];
+  for await (const tuple of pemba.readTuples(filter, { consistency: "latest" })) tuples.push(tuple);
+  return tuples;
+}
+
+/** Returns the name of an object, or undefined if it is a project or a folder that the user may not read. */
+export type VisibleName = (object: ObjectRef) => string | undefined;
+
+/** Finds out which names a user may see. Access to a document does not include the names of its folder and its project. */
+export async function namesFor(user: policy.UserSubject): Promise<VisibleName> {
+  const checks = [...[...projects.keys()].map((id) => policy.projectReadCheck(id, user)), ...[...folders.keys()].map((id) => policy.folderReadCheck(id, user))];
+  const allowed = await checkAll(checks);
+  const readable = new Set(checks.filter((_, i) => allowed[i]).map(({ object }) => `${object.type}:${object.id}`));
+  return ({ type, id }) => {
+    const isPlace = type === policy.PROJECT_TYPE || type === policy.FOLDER_TYPE;
+    return isPlace && !readable.has(`${type}:${id}`) ? undefined : nameOf({ type, id });
+  };
 }
 
 /** Returns a name that a user has typed. */

@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { expect, test as base, type Page } from "@playwright/test";
+import { expect, test as base, type APIRequestContext, type Page } from "@playwright/test";
 
 /** Each test gets its own node and application. */
 const test = base.extend({
@@ -39,6 +39,14 @@ function actionsOn(page: Page) {
       if (process.env.SCREENSHOTS) await page.screenshot({ path: join(process.env.SCREENSHOTS, `app-${name}.png`) });
     },
   };
+}
+
+/** Sends a request such as "GET roles" as a user, verifies the status, and returns the body. */
+async function send(request: APIRequestContext, user: string, call: string, status = 200): Promise<string> {
+  const [method, path] = call.split(" ");
+  const response = await request.fetch(`/api/${path}`, { method, headers: { "X-User": user } });
+  expect(response.status(), `${call} as ${user}`).toBe(status);
+  return response.text();
 }
 
 test.beforeEach(async ({ page }) => {
@@ -82,7 +90,7 @@ test("search, share a document, and revoke it", async ({ page }) => {
   await expect(page.getByText("There are no documents here")).toBeVisible();
 });
 
-test("learn why an action is locked, and define a role that allows it", async ({ page }) => {
+test("learn why an action is locked, define a role that allows it, and revoke the role", async ({ page }) => {
   const { dialog, row, press, close, signIn, screenshot } = actionsOn(page);
   await signIn("dan");
   await screenshot("locked");
@@ -110,6 +118,16 @@ test("learn why an action is locked, and define a role that allows it", async ({
   await dialog.getByLabel("Title").fill("Plan for next year");
   await close("Save");
   await expect(row("Plan for next year")).toBeVisible();
+
+  await signIn("adam");
+  await press("Roles");
+  await press("Revoke Copy editor from Dan Rivera in Apollo");
+  await screenshot("revoke");
+  await close("Revoke");
+  await expect(row("Copy editor")).toContainText("Nobody yet");
+  await signIn("dan");
+  await press("All documents");
+  await expect(page.getByRole("button", { name: "Why can't I edit “Plan for next year”?" })).toBeVisible();
 });
 
 test("a folder takes its access along, and cannot be moved into itself", async ({ page }) => {
@@ -132,6 +150,7 @@ test("a folder takes its access along, and cannot be moved into itself", async (
   await signIn("pia");
   await expect(row("Sketch of the editor")).toBeVisible();
   await expect(row("Press release")).toBeHidden();
+  await screenshot("shared-folder");
   await signIn("mona");
   await move("Launch");
   await dialog.getByLabel("Move into").selectOption({ label: "Drafts" });
@@ -151,9 +170,59 @@ test("the server checks what the page only hides", async ({ request }) => {
     "PUT role?name=x&edit=on",
     "PUT role?id=acme/reviewer&name=x&edit=on",
     "PUT holder?role=acme/writer&project=apollo&person=pia",
+    "DELETE holder?role=acme/reviewer&project=apollo&person=rita",
+    "DELETE holder?role=acme/reviewer&project=apollo&person=emma",
+    "PUT folder?id=launch",
+    "PUT folder?id=launch&parent=specs",
+    "GET documents?folder=launch",
     "GET why?document=roadmap&action=edit",
   ]) {
-    const [method, path] = call.split(" ");
-    expect((await request.fetch(`/api/${path}`, { method, headers: { "X-User": "pia" } })).status(), call).toBe(403);
+    await send(request, "pia", call, 403);
   }
+});
+
+test("a suspended member does not become a guest", async ({ request }) => {
+  await send(request, "emma", "PUT share?id=press&subject=sue&level=editor");
+  const { entries } = JSON.parse(await send(request, "emma", "GET shares?id=press"));
+  expect(entries).toContainEqual(expect.objectContaining({ id: "sue", grant: { label: "Editor" } }));
+});
+
+test("only an explicit value grants something", async ({ request }) => {
+  await send(request, "emma", "PUT share?id=press&subject=pia&level=none", 400);
+  await send(request, "adam", "PUT role?id=acme/reviewer&name=Reviewer&delete=0", 400);
+  await send(request, "adam", "PUT role?id=acme/reviewer&name=Reviewer&comment=on&delete=false");
+  await send(request, "dan", "DELETE document?id=roadmap", 403);
+});
+
+test("nobody learns the name of a project or folder that they may not read", async ({ request }) => {
+  for (const outsider of ["lars", "sue", "gus"]) await send(request, outsider, "GET directory", 403);
+  await send(request, "mona", "PUT share?id=sketch&subject=finn&level=viewer");
+  expect(await send(request, "finn", "GET documents")).not.toMatch(/apollo|drafts/i);
+  // Pam may read only the folder Drafts.
+  for (const path of ["directory", "documents", "folders", "roles", "why?folder=drafts", "why?document=sketch&action=share"]) {
+    expect(await send(request, "pam", `GET ${path}`), path).not.toMatch(/apollo|spec/i);
+  }
+  // Without her team's role, Lea may read only the document that she wrote.
+  await send(request, "adam", "DELETE holder?role=acme/reviewer&project=apollo&person=acme/product");
+  for (const path of ["shares?id=search", "why?document=search&action=delete"]) {
+    expect(await send(request, "lea", `GET ${path}`), path).not.toMatch(/apollo|spec/i);
+  }
+});
+
+test("revoking a role covers every binding, in a project or in the organization", async ({ request }) => {
+  await send(request, "adam", "PUT holder?role=acme/reviewer&project=apollo&person=rita");
+  for (const [person, project] of Object.entries({ rita: "apollo", rolf: "" })) {
+    const revoke = `DELETE holder?role=acme/reviewer&project=${project}&person=${person}`;
+    expect(await send(request, person, "GET documents")).toContain("Roadmap");
+    await send(request, "adam", revoke);
+    expect(await send(request, person, "GET documents")).not.toContain("Roadmap");
+    await send(request, "adam", revoke, 404);
+  }
+});
+
+test("move a folder to the top, and delete a document", async ({ request }) => {
+  await send(request, "mona", "PUT folder?id=drafts");
+  expect(await send(request, "pia", "GET documents")).not.toContain("Sketch");
+  await send(request, "emma", "DELETE document?id=roadmap");
+  expect(await send(request, "emma", "GET documents")).not.toContain("Roadmap");
 });

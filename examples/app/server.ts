@@ -4,8 +4,8 @@ import { readFile } from "node:fs/promises";
 import { createServer, type IncomingMessage } from "node:http";
 import type { AddressInfo } from "node:net";
 import { PembaError } from "@pemba-authz/client";
-import { Refusal, type Routes } from "./access.js";
-import { people, personas, projects, teams } from "./database.js";
+import { namesFor, notAllowed, Refusal, requireAll, type Routes } from "./access.js";
+import { ORGANIZATION, people, personas, projects, teams } from "./database.js";
 import { documentRoutes, writeRows } from "./documents.js";
 import * as policy from "./policy.js";
 import { roleRoutes } from "./roles.js";
@@ -13,7 +13,13 @@ import { sharingRoutes } from "./sharing.js";
 import { whyRoutes } from "./why.js";
 
 const routes: Routes = {
-  "GET /directory": async () => ({ personas: [...personas], people: [...people], teams: [...teams], projects: [...projects] }),
+  // This list replaces the sign-in page of a real product.
+  "GET /personas": async () => [...personas].map(([id, trait]) => [id, `${people.get(id)}, ${trait}`]),
+  async "GET /directory"({ user }) {
+    await requireAll(policy.organizationBelongCheck(ORGANIZATION, user));
+    const visibleName = await namesFor(user);
+    return { people: [...people], teams: [...teams], projects: [...projects].filter(([id]) => visibleName(policy.projectSubject(id))) };
+  },
   ...documentRoutes,
   ...sharingRoutes,
   ...roleRoutes,
@@ -40,9 +46,12 @@ async function respond(request: IncomingMessage): Promise<{ type: string; body: 
   return { type: "application/json", body: JSON.stringify(result ?? {}) };
 }
 
-/** An error of pemba means that there is no answer. It is never shown as "not allowed". */
+/** Translates an error. Only NOT_ALLOWED is a denial, so a failure of pemba is never shown as "not allowed". */
 function refusalOf(error: unknown): Refusal {
   if (error instanceof Refusal) return error;
+  const reason = error instanceof PembaError ? error.reason : undefined;
+  if (reason === "NOT_ALLOWED") return notAllowed();
+  if (reason === "PRECONDITION_FAILED") return new Refusal(409, "Somebody else has just changed this. Try again.");
   console.error(error);
   return new Refusal(error instanceof PembaError && error.isTemporary ? 503 : 500, "Something has gone wrong. Try again.");
 }

@@ -1,7 +1,7 @@
 // The share dialog. docs/guides/sharing.md explains the call behind it.
 
 import type { wire } from "@pemba-authz/client";
-import { context, find, pemba, requireAll, type Request, type Routes } from "./access.js";
+import { context, find, namesFor, pemba, read, Refusal, requireAll, type Routes, type VisibleName } from "./access.js";
 import { documents, nameOf, ORGANIZATION, people, teams } from "./database.js";
 import * as policy from "./policy.js";
 
@@ -20,20 +20,25 @@ const grants = new Map([
 const levels = [policy.DOCUMENT_EDIT_PERMISSION, policy.DOCUMENT_COMMENT_PERMISSION, policy.DOCUMENT_READ_PERMISSION];
 
 /** Returns the strongest level among the rows, and where it comes from. A row that is conditional or has failed does not count. */
-function strongest(rows: wire.ReviewRow[], review: wire.ReviewResponse) {
+function strongest(rows: wire.ReviewRow[], review: wire.ReviewResponse, visibleName: VisibleName) {
   const row = levels.flatMap((level) => rows.filter((r) => r.permission === level && r.decision === "DECISION_ALLOWED"))[0];
   if (!row) return undefined;
   // The first tuple of a path names the person. If a custom role is on the path, its name says more.
   const path = row.paths[0]?.tuples.map((i) => review.tuples[i].tuple!) ?? [];
   const source = (path.find((t) => t.object!.type === policy.ROLE_TYPE) ?? path[0])?.object;
+  if (source && !visibleName(source)) return { level: row.permission, source: `a ${source.type}` };
   return { level: row.permission, source: source && (source.type === policy.TEAM_TYPE ? nameOf(source) : `${source.type} ${nameOf(source)}`) };
 }
 
-/** Returns the ID of the request's document, if the user may share it. */
-async function sharedDocument({ user, param }: Request): Promise<string> {
-  const { id } = find(documents, param("id"));
-  await requireAll(policy.documentShareCheck(id, user, context));
-  return id;
+/** Returns filters for the tuples that make a person a member. The permission "belong" would mistake a suspended member for an outsider. */
+function membershipsOf(person: string) {
+  const relations = [
+    policy.ORGANIZATION_OWNER_RELATION,
+    policy.ORGANIZATION_ADMIN_RELATION,
+    policy.ORGANIZATION_BILLER_RELATION,
+    policy.ORGANIZATION_MEMBER_RELATION,
+  ];
+  return relations.map((relation) => ({ type: policy.ORGANIZATION_TYPE, id: ORGANIZATION, relation, subjectType: policy.USER_TYPE, subjectId: person }));
 }
 
 /** Returns the tuples that the dialog can give a person or a team, by their level. Somebody from outside becomes a guest for some time. */
@@ -53,9 +58,11 @@ function tuplesFor(id: string, subject: string) {
 const allOf = (tuples: ReturnType<typeof tuplesFor>) => [...Object.values(tuples.member), ...Object.values(tuples.guest ?? {})];
 
 export const sharingRoutes: Routes = {
-  async "GET /shares"(request) {
-    const object = policy.documentSubject(await sharedDocument(request));
-    const review = await pemba.review({ object, bySubject: true, removableRelations: [...grants.keys()], limit: 100 });
+  async "GET /shares"({ user, param }) {
+    const { id } = find(documents, param("id"));
+    await requireAll(policy.documentShareCheck(id, user, context));
+    const visibleName = await namesFor(user);
+    const review = await pemba.review({ object: policy.documentSubject(id), bySubject: true, removableRelations: [...grants.keys()], limit: 100 });
     const entries = review.subjects.map(({ subject, tuples, rows, remaining }) => {
       const grant = tuples.map((i) => review.tuples[i].tuple!).find((t) => grants.has(t.relation));
       return {
@@ -64,26 +71,32 @@ export const sharingRoutes: Routes = {
         isPerson: subject!.type === policy.USER_TYPE && subject!.id !== "*",
         grant: grant && { label: grants.get(grant.relation), expires: grant.expires },
         isAuthor: tuples.some((i) => review.tuples[i].tuple!.relation === policy.DOCUMENT_AUTHOR_RELATION),
-        access: strongest(rows, review),
-        remaining: strongest(remaining, review),
+        access: strongest(rows, review, visibleName),
+        remaining: strongest(remaining, review, visibleName),
       };
     });
     return { entries: entries.filter((entry) => entry.grant || entry.access), hasMore: review.incomplete !== "" };
   },
 
-  // One write replaces the subject's old level by the new one.
-  async "PUT /share"(request) {
-    const [id, subject] = [await sharedDocument(request), request.param("subject")];
+  // One write checks the user's permissions, and replaces the subject's old level with the new one.
+  async "PUT /share"({ user, param }) {
+    const [{ id }, subject, level] = [find(documents, param("id")), param("subject"), param("level")];
+    if (level !== "viewer" && level !== "editor") throw new Refusal(400, "Choose the level viewer or editor.");
     const tuples = tuplesFor(id, subject);
-    if (teams.has(subject)) await requireAll(policy.teamMentionCheck(subject, request.user));
-    const isGuest = tuples.guest && !(await pemba.check(policy.organizationBelongCheck(ORGANIZATION, policy.userSubject(subject))));
-    const granted = (isGuest ? tuples.guest : tuples.member)[request.param("level") === "editor" ? "editor" : "viewer"];
-    await pemba.write({ touch: [granted], delete: allOf(tuples).filter((t) => t !== granted), reason: `shared by ${request.user.id}` });
+    const isGuest = tuples.guest && (await Promise.all(membershipsOf(subject).map(read))).flat().length === 0;
+    const granted = (isGuest ? tuples.guest : tuples.member)[level];
+    await pemba.write({
+      touch: [granted],
+      delete: allOf(tuples).filter((t) => t !== granted),
+      ifAllowed: [policy.documentShareCheck(id, user, context), ...(teams.has(subject) ? [policy.teamMentionCheck(subject, user)] : [])],
+      // A guest's access does not end with a membership, so it must not go to somebody who has just joined.
+      ifAbsent: isGuest ? membershipsOf(subject) : [],
+    });
   },
 
-  async "DELETE /share"(request) {
-    const [id, subject] = [await sharedDocument(request), request.param("subject")];
+  async "DELETE /share"({ user, param }) {
+    const [{ id }, subject] = [find(documents, param("id")), param("subject")];
     const tuples = subject === "*" ? [policy.documentLinkWithOpenedLinkTuple(id, policy.userWildcard(), {})] : allOf(tuplesFor(id, subject));
-    await pemba.write({ delete: tuples, reason: `removed by ${request.user.id}` });
+    await pemba.write({ delete: tuples, ifAllowed: [policy.documentShareCheck(id, user, context)] });
   },
 };

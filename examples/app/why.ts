@@ -1,7 +1,7 @@
 // "Why can't I?" turns the reason for a denial into the words of the product.
 
 import type { Check, wire } from "@pemba-authz/client";
-import { context, find, pemba, requireAll, type Request, type Routes } from "./access.js";
+import { context, find, namesFor, pemba, requireAll, type Request, type Routes, type VisibleName } from "./access.js";
 import { documents, folders, nameOf, ORGANIZATION } from "./database.js";
 import * as policy from "./policy.js";
 
@@ -29,22 +29,22 @@ async function checkOf({ user, param }: Request): Promise<Check> {
 const either = new Intl.ListFormat("en", { type: "disjunction" });
 
 /** Describes a tuple that is missing. Any one of its relations would be enough. */
-function describeMissing({ object, relations }: wire.ReasonMissingTuple): string {
-  const [type, name] = [object!.type, nameOf(object!)];
+function describeMissing({ object, relations }: wire.ReasonMissingTuple, visibleName: VisibleName): string {
+  const [type, name] = [object!.type, visibleName(object!)];
   if (type === policy.ROLE_TYPE) return `Your role “${name}” does not include “${relations[0].replace("can_", "")}”.`;
   if (type === policy.PLAN_TYPE) return "Your organization's plan does not include this feature.";
   if (relations.includes(policy.ORGANIZATION_MEMBER_RELATION)) return `You are not a member of ${name}.`;
-  return `You are not ${/^[aeiou]/.test(relations[0]) ? "an" : "a"} ${either.format(relations)} of “${name}”.`;
+  return `You are not ${/^[aeiou]/.test(relations[0]) ? "an" : "a"} ${either.format(relations)} of ${name ? `“${name}”` : `its ${type}`}.`;
 }
 
 /** Describes one way in which the user nearly has access. */
-function describe({ grantedBy, cancelledBy, missing }: wire.ReasonAccess): string[] {
+function describe({ grantedBy, cancelledBy, missing }: wire.ReasonAccess, visibleName: VisibleName): string[] {
   const bans = cancelledBy.map((path) => path.tuples[0].tuple!);
   const expired = grantedBy.flatMap((path) => path.tuples).filter((step) => step.expired);
   return [
     ...bans.map((ban) => (ban.relation === policy.ORGANIZATION_SUSPENDED_RELATION ? "Your account is suspended." : `${nameOf(ban.object!)} is frozen.`)),
     ...expired.map((step) => `Your access ended on ${step.tuple!.expires!.slice(0, 10)}.`),
-    ...missing.map(describeMissing),
+    ...missing.map((tuple) => describeMissing(tuple, visibleName)),
   ];
 }
 
@@ -53,7 +53,8 @@ export const whyRoutes: Routes = {
     const { allowed, error, details } = await pemba.explain(await checkOf(request));
     if (error) throw error;
     if (allowed) return ["You can do this now. Reload the page."];
-    const sentences = [...new Set(details.reason!.access.flatMap(describe))];
+    const visibleName = await namesFor(request.user);
+    const sentences = [...new Set(details.reason!.access.flatMap((access) => describe(access, visibleName)))];
     if (sentences.length > 0) return sentences;
     return [details.reason!.truncated ? "You do not have this permission." : "Nobody has given you this permission."];
   },

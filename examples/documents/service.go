@@ -94,6 +94,9 @@ func (s *service) read(w http.ResponseWriter, r *http.Request) {
 }
 
 // share returns a handler that writes or deletes the tuple that shares a document with a group.
+//
+// The permission to share belongs to the IAM, and IfAllowed can check only permissions of the tenant docs.
+// So canShare runs first. The tuple never grants that permission, so a caller cannot use it to keep sharing.
 func (s *service) share(op client.Op) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !tuple.ValidID(r.PathValue("group")) {

@@ -36,9 +36,10 @@ func newService(pemba *client.Client) http.Handler {
 	mux.HandleFunc("GET /notes", s.list)
 	mux.Handle("GET /notes/{id}", s.require("note", "view", s.show))
 	mux.Handle("PUT /notes/{id}", s.require("note", "edit", s.edit))
-	mux.Handle("POST /notebooks/{id}/notes", s.require("notebook", "manage", s.create))
-	mux.Handle("PUT /notebooks/{id}/readers/{user}", s.require("notebook", "manage", s.share))
-	mux.Handle("DELETE /notebooks/{id}/readers/{user}", s.require("notebook", "manage", s.unshare))
+	// These handlers change tuples, so their check is part of the write.
+	mux.HandleFunc("POST /notebooks/{id}/notes", s.create)
+	mux.HandleFunc("PUT /notebooks/{id}/readers/{user}", s.share)
+	mux.HandleFunc("DELETE /notebooks/{id}/readers/{user}", s.unshare)
 	return mux
 }
 
@@ -107,14 +108,26 @@ func reader(r *http.Request) tuple.Tuple {
 	}
 }
 
-// write applies op to the tuple t in pemba. If that fails, it sends an error response and returns false.
+// write applies op to the tuple t, provided that the caller may manage the notebook in the path. pemba
+// checks and writes in one atomic step. If that fails, write sends an error response and returns false.
 func (s *service) write(w http.ResponseWriter, r *http.Request, op client.Op, t tuple.Tuple) bool {
-	if !tuple.ValidID(t.Subject.ID) {
+	notebook := tuple.Object{Type: "notebook", ID: r.PathValue("id")}
+	if !tuple.ValidID(caller(r).ID) {
+		http.Error(w, "log in first", http.StatusUnauthorized)
+		return false
+	}
+	if !tuple.ValidID(notebook.ID) || !tuple.ValidID(t.Subject.ID) {
 		http.Error(w, "this ID is not valid", http.StatusBadRequest)
 		return false
 	}
-	_, err := s.pemba.Write(r.Context(), client.WriteRequest{Updates: []client.Update{{Op: op, Tuple: t}}})
-	if err != nil {
+	_, err := s.pemba.Write(r.Context(), client.WriteRequest{
+		Updates:   []client.Update{{Op: op, Tuple: t}},
+		IfAllowed: []client.CheckRequest{{Object: notebook, Permission: "manage", Subject: caller(r)}},
+	})
+	switch {
+	case client.IsNotAllowed(err):
+		http.Error(w, "Forbidden", http.StatusForbidden)
+	case err != nil:
 		log.Printf("write %s: %v", t, err)
 		http.Error(w, "try again later", http.StatusServiceUnavailable)
 	}

@@ -22,6 +22,8 @@ func TestService_SharedNotebook(t *testing.T) {
 		{"ann", "GET", "/notes/%ff", http.StatusBadRequest, ""},
 		{"ann", "GET", "/notes/*", http.StatusBadRequest, ""},
 		{"ann", "PUT", "/notebooks/trip/readers/a%20b", http.StatusBadRequest, ""},
+		{"ann", "PUT", "/notebooks/a%20b/readers/ben", http.StatusBadRequest, ""},
+		{"", "PUT", "/notebooks/trip/readers/ben", http.StatusUnauthorized, ""},
 		{"a b", "GET", "/notes", http.StatusUnauthorized, ""},
 		{"ben", "PUT", "/notebooks/trip/readers/ben", http.StatusForbidden, ""},
 		{"ann", "PUT", "/notebooks/trip/readers/ben", http.StatusOK, ""},

@@ -12,6 +12,7 @@ import sys
 import pemba
 import uvicorn
 from fastapi import Depends, FastAPI, Header, HTTPException, Request, Response
+from fastapi.responses import JSONResponse
 from pemba.fastapi import require
 
 import policy
@@ -36,10 +37,6 @@ def may_view(id: str, user: policy.UserSubject = Depends(user_of), context: pemb
     return policy.document_view_check(id, user, context)
 
 
-def may_share(id: str, user: policy.UserSubject = Depends(user_of)) -> pemba.Check:
-    return policy.document_share_check(id, user)
-
-
 @app.get("/documents/{id}", dependencies=[require(client, may_view)])
 async def read_document(id: str) -> dict[str, str]:
     return {"id": id}
@@ -47,20 +44,20 @@ async def read_document(id: str) -> dict[str, str]:
 
 def reader_tuple(id: str, reader: str) -> pemba.Tuple:
     # The ID "*" would be the wildcard, so refuse it like any other invalid ID.
-    if not pemba.is_valid_id(reader):
+    if not pemba.is_valid_id(id) or not pemba.is_valid_id(reader):
         raise HTTPException(400)
     return policy.document_reader_tuple(id, policy.user_subject(reader))
 
 
-@app.put("/documents/{id}/readers/{reader}", dependencies=[require(client, may_share)])
-async def add_reader(id: str, reader: str) -> dict[str, str]:
-    await client.write(touch=[reader_tuple(id, reader)])
+@app.put("/documents/{id}/readers/{reader}")
+async def add_reader(id: str, reader: str, user: policy.UserSubject = Depends(user_of)) -> dict[str, str]:
+    await client.write(touch=[reader_tuple(id, reader)], if_allowed=[policy.document_share_check(id, user)])
     return {}
 
 
-@app.delete("/documents/{id}/readers/{reader}", dependencies=[require(client, may_share)])
-async def remove_reader(id: str, reader: str) -> dict[str, str]:
-    await client.write(delete=[reader_tuple(id, reader)])
+@app.delete("/documents/{id}/readers/{reader}")
+async def remove_reader(id: str, reader: str, user: policy.UserSubject = Depends(user_of)) -> dict[str, str]:
+    await client.write(delete=[reader_tuple(id, reader)], if_allowed=[policy.document_share_check(id, user)])
     return {}
 
 
@@ -69,13 +66,15 @@ async def list_documents(user: policy.UserSubject = Depends(user_of), context: p
     return sorted([id async for id in client.list_objects(policy.document_view_objects(user, context))])
 
 
-async def unavailable(_: Request, error: Exception) -> Response:
-    """A PembaError means that there is no answer, never "denied"."""
+async def handle_error(_: Request, error: Exception) -> Response:
+    """NOT_ALLOWED means that the check of a write was denied. Any other PembaError means that there is no answer."""
+    if isinstance(error, pemba.PembaError) and error.reason == "NOT_ALLOWED":
+        return JSONResponse({"detail": "Forbidden"}, status_code=403)
     logging.error("%s", error)
     return Response(status_code=503)
 
 
-app.add_exception_handler(pemba.PembaError, unavailable)
+app.add_exception_handler(pemba.PembaError, handle_error)
 
 if __name__ == "__main__":
     host, port = (sys.argv[1] if len(sys.argv) > 1 else "127.0.0.1:8080").split(":")

@@ -20,22 +20,27 @@ const userOf = (request: Request) => policy.userSubject(request.get("X-User") ??
 const contextOf = (request: Request) => policy.fromNetworkContext({ address: request.ip });
 
 const mayView = requirePermission(pemba, (request: DocumentRequest) => policy.documentViewCheck(request.params.id, userOf(request), contextOf(request)));
-const mayShare = requirePermission(pemba, (request: ReaderRequest) => policy.documentShareCheck(request.params.id, userOf(request)));
 
 app.get("/documents/:id", mayView, (request, response) => {
   response.json({ id: request.params.id });
 });
 
 // The ID "*" would be the wildcard, so refuse it like any other invalid ID.
-app.param("reader", (_request, response, next, reader) => (isValidId(reader) ? next() : response.sendStatus(400)));
+app.use("/documents/:id/readers/:reader", (request, response, next) => {
+  if (!isValidId(userOf(request).id)) return response.sendStatus(401);
+  if (!isValidId(request.params.id) || !isValidId(request.params.reader)) return response.sendStatus(400);
+  next();
+});
 
-app.put("/documents/:id/readers/:reader", mayShare, async ({ params }, response) => {
-  await pemba.write({ touch: [policy.documentReaderTuple(params.id, policy.userSubject(params.reader))] });
+const readerOf = ({ params }: ReaderRequest) => policy.documentReaderTuple(params.id, policy.userSubject(params.reader));
+
+app.put("/documents/:id/readers/:reader", async (request, response) => {
+  await pemba.write({ touch: [readerOf(request)], ifAllowed: [policy.documentShareCheck(request.params.id, userOf(request))] });
   response.json({});
 });
 
-app.delete("/documents/:id/readers/:reader", mayShare, async ({ params }, response) => {
-  await pemba.write({ delete: [policy.documentReaderTuple(params.id, policy.userSubject(params.reader))] });
+app.delete("/documents/:id/readers/:reader", async (request, response) => {
+  await pemba.write({ delete: [readerOf(request)], ifAllowed: [policy.documentShareCheck(request.params.id, userOf(request))] });
   response.json({});
 });
 
@@ -46,13 +51,14 @@ app.get("/documents", async (request, response) => {
   response.json(ids.sort());
 });
 
-// A PembaError means that there is no answer, never "denied".
-const unavailable: ErrorRequestHandler = (error, _request, response, next) => {
+// NOT_ALLOWED means that the check of a write was denied. Any other PembaError means that there is no answer.
+const handleError: ErrorRequestHandler = (error, _request, response, next) => {
   if (!(error instanceof PembaError)) return next(error);
+  if (error.reason === "NOT_ALLOWED") return response.sendStatus(403);
   console.error(error.message);
   response.sendStatus(503);
 };
-app.use(unavailable);
+app.use(handleError);
 
 // Listen only if this file runs as a program, and not when a test imports it.
 if (realpathSync(process.argv[1]) === fileURLToPath(import.meta.url)) {

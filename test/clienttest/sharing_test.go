@@ -39,6 +39,9 @@ func TestSharingExamples(t *testing.T) {
 				{"ben", "GET", "/documents/prices", 403, ""},
 				{"ben", "GET", "/documents/salaries", 403, ""}, // a conditional answer counts as denied
 				{"ben", "PUT", "/documents/plan/readers/ben", 403, ""},
+				{"ben", "DELETE", "/documents/menu/readers/ben", 403, ""},
+				{"", "PUT", "/documents/plan/readers/ben", 401, ""},
+				{"ann", "PUT", "/documents/a%20b/readers/ben", 400, ""},
 				{"ann", "PUT", "/documents/plan/readers/*", 400, ""},
 				{"ann", "PUT", "/documents/plan/readers/ben", 200, ""},
 				{"ben", "GET", "/documents/plan", 200, "plan"},

@@ -118,6 +118,7 @@ async function showWhy(title, params) {
 }
 
 async function showSharing(doc) {
+  const directory = await api("GET", "/directory");
   const { entries, hasMore } = await api("GET", "/shares", { id: doc.id });
   const change = (method, params) => api(method, "/share", { id: doc.id, ...params }).then(() => showSharing(doc));
   const through = ({ level, source }) => `${level} through ${source}`;
@@ -192,7 +193,8 @@ function showRole(role = { id: "", name: "", actions: [] }) {
   );
 }
 
-function showAssign(role) {
+async function showAssign(role) {
+  const directory = await api("GET", "/directory");
   showForm(
     `Assign “${role.name}”`,
     "Assign",
@@ -200,6 +202,10 @@ function showAssign(role) {
     field("Person", h("select", { name: "person" }, options(directory.people))),
     field("Project", h("select", { name: "project" }, options(directory.projects))),
   );
+}
+
+function showRevoke(role, { person, project, text }) {
+  showForm(`Revoke “${role.name}”?`, "Revoke", ["DELETE", "/holder", { role: role.id, person, project }], muted(`${text} will lose this role.`));
 }
 
 // Pages
@@ -257,13 +263,19 @@ async function documentsPage(folders) {
   ];
 }
 
+function holderLine(role, holder, mayRevoke) {
+  const revoke = button("Revoke", () => showRevoke(role, holder), "link");
+  revoke.ariaLabel = `Revoke ${role.name} from ${holder.text}`;
+  return h("div", { className: "muted" }, holder.text, mayRevoke && revoke);
+}
+
 async function rolesPage() {
-  const { roles, mayDefine } = await api("GET", "/roles");
+  const { roles, mayDefine, mayRevoke } = await api("GET", "/roles");
   const question = { text: "change roles", params: {} };
   const rows = roles.map((role) => [
     h("b", { className: "named" }, icon("role"), role.name),
     role.actions.map((name) => h("span", { className: "tag" }, capitalized(name))),
-    role.holders.length ? role.holders.map((text) => h("div", { className: "muted" }, text)) : muted("Nobody yet"),
+    role.holders.length ? role.holders.map((holder) => holderLine(role, holder, mayRevoke)) : muted(mayRevoke ? "Nobody yet" : "Nobody in your projects"),
     [guarded("Change", mayDefine, () => showRole(role), question), guarded("Assign", mayDefine, () => showAssign(role), question)],
   ]);
   return [
@@ -315,14 +327,7 @@ async function go(changes) {
   main.ariaBusy = null;
 }
 
-const directory = await api("GET", "/directory");
-const names = new Map(directory.people);
-userMenu.append(
-  ...options(
-    directory.personas.map(([id, trait]) => [id, `${names.get(id)}, ${trait}`]),
-    state.user,
-  ),
-);
+userMenu.append(...options(await api("GET", "/personas"), state.user));
 userMenu.onchange = () => {
   sessionStorage.user = userMenu.value;
   main.replaceChildren();
