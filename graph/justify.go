@@ -105,27 +105,36 @@ type justifier struct {
 	inProgress []claim
 	// metCycle is set if a claim was needed for its own proof in this round.
 	metCycle bool
+	// width limits the tuples of one row that this round follows to a grant. metWideRow is set if a row had more.
+	width      int
+	metWideRow bool
 	// limitErr is set if a limit has ruled out a part of the graph.
 	limitErr error
 }
+
+// widthGrowth is the factor by which justifier.width grows from round to round.
+const widthGrowth = 8
 
 // prove proves that an atom allows the subjects, without tuples and rows that were written after the revision
 // stableSince. It returns the reads on which the proof rests.
 //
 // A claim is never used for its own proof across a negation. So in such a cycle, another claim may fail only because
-// it was tried too early, and prove starts another round as long as that proves something new.
+// it was tried too early, and prove starts another round as long as that proves something new. It also starts
+// another, wider round after skipping part of a row.
 func (w *walk) prove(root atom, stableSince uint64) ([]tupleRead, error) {
 	if w.member(root.program, root.object).truth == allowed {
 		return nil, nil
 	}
-	j := justifier{w: w, stableSince: stableSince, proven: map[claim]*gate{}}
+	j := justifier{w: w, stableSince: stableSince, proven: map[claim]*gate{}, width: 1 + w.g.thresholds.IdleTuples/widthGrowth}
 	for {
 		before := len(j.proven)
-		j.unproven, j.metCycle = map[claim]bool{}, false
+		j.unproven, j.metCycle, j.metWideRow = map[claim]bool{}, false, false
 		if top := j.solve(claim{w.g.programs[root.program].body, root.object, true}); top != nil {
 			return top.reads(), nil
 		}
-		if !j.metCycle || len(j.proven) == before {
+		if j.metWideRow {
+			j.width *= widthGrowth
+		} else if !j.metCycle || len(j.proven) == before {
 			return nil, cmp.Or(j.limitErr, ErrUnjustified)
 		}
 	}

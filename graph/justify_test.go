@@ -41,6 +41,23 @@ func TestJustify_FollowsTheCheaperEndToAGrant(t *testing.T) {
 	}
 }
 
+func TestJustify_DoesNotExhaustTwoWideEnds(t *testing.T) {
+	const path = "doc:a#editor@group:eng#member\ngroup:eng#member@user:ann\n"
+	const staff = "group:staff#member@user:ann\n"
+	editors := repeated(5000, "doc:a#editor@group:g%#member")
+	for name, tuples := range map[string]string{
+		"every group grants": editors + staff + repeated(5000, "group:g%#member@group:staff#member"),
+		"one group grants":   path + editors + staff + repeated(5000, "group:other%#member@group:staff#member"),
+	} {
+		w := newWorld(t, justifySchema, tuples)
+		q := w.question("doc:a#share@user:ann")
+		q.Limits.Reads = 3000
+		if _, err := w.justify(q); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func TestJustify_ReturnsAllFactsOrAnError(t *testing.T) {
 	const expired = "doc:a#banned@group:old#member[expiration:2000-01-01T00:00:00Z]\n"
 	w := newWorld(t, justifySchema, "doc:a#editor@user:ann\n"+expired+repeated(10, "doc:a#banned@group:g%#member"))

@@ -216,13 +216,24 @@ func (j *justifier) addTargets(g *gate, sh *shape, program int32) {
 		switch {
 		case found != nil && read >= len(found.objects):
 			g.inputs = g.inputs[:first]
-			for _, n := range found.objects {
-				j.addTuple(g, sh, n, w.find(g.object, sh, n), j.call(sameCircuit, program, n))
-			}
+			j.addTargetsAmong(g, sh, program, found.objects)
+			return
+		case found == nil && read >= j.width:
+			// Both ends may be wide, with a short path between them. So also try what the search has found first.
+			nearest := w.searchFor(goal(program)).objects
+			j.addTargetsAmong(g, sh, program, nearest[:min(len(nearest), j.width)])
+			j.metWideRow = true
 			return
 		case found == nil || found.has(row.subject):
 			j.addTuple(g, sh, row.subject, row.value, j.call(sameCircuit, program, row.subject))
 		}
+	}
+}
+
+// addTargetsAmong works like addTargets, but looks only for the tuples that name one of subjects.
+func (j *justifier) addTargetsAmong(g *gate, sh *shape, program int32, subjects []store.ObjectID) {
+	for _, n := range subjects {
+		j.addTuple(g, sh, n, j.w.find(g.object, sh, n), j.call(sameCircuit, program, n))
 	}
 }
 
