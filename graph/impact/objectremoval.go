@@ -32,6 +32,15 @@ type objectRemoval struct {
 	members map[tuple.Subject][]tuple.Subject
 	// allowsAnybody memoizes mayAllow for anybody, and allowsSubject for the subject that is being examined.
 	allowsAnybody, allowsSubject map[atomKey]bool
+	// grantsAnybody memoizes mayGrant for anybody during one call of mayRise, so that empty branches are not
+	// examined again for each subject.
+	grantsAnybody map[branch]bool
+}
+
+// A branch is a part of an atom's expression.
+type branch struct {
+	atom atomKey
+	expr schema.Expr
 }
 
 func newObjectRemoval(r *removal) *objectRemoval {
@@ -63,6 +72,7 @@ func (o *objectRemoval) mayRise(key atomKey) bool {
 	if !o.mayAllow(key, anybody, 0) {
 		return false
 	}
+	o.grantsAnybody = map[branch]bool{}
 	return slices.ContainsFunc(o.excludedFrom(key), func(source tuple.Subject) bool {
 		return slices.ContainsFunc(o.membersOf(source), isGranted)
 	})
@@ -159,9 +169,6 @@ func (o *objectRemoval) mayAllow(key atomKey, subject tuple.Subject, depth int) 
 	}
 	memo := o.allowsAnybody
 	if subject != anybody {
-		if !o.mayAllow(key, anybody, depth) {
-			return false
-		}
 		memo = o.allowsSubject
 	}
 	result, isKnown := memo[key]
@@ -179,7 +186,12 @@ func (o *objectRemoval) mayGrant(key atomKey, e schema.Expr, subject tuple.Subje
 	if depth > maxBoundDepth {
 		return true
 	}
-	grants := func(child schema.Expr) bool { return o.mayGrant(key, child, subject, depth+1) }
+	grants := func(child schema.Expr) bool {
+		if subject != anybody && o.isEmpty(branch{key, child}, depth+1) {
+			return false
+		}
+		return o.mayGrant(key, child, subject, depth+1)
+	}
 	switch e := e.(type) {
 	case *schema.Nil:
 		return false
@@ -203,6 +215,16 @@ func (o *objectRemoval) mayGrant(key atomKey, e schema.Expr, subject tuple.Subje
 		return !slices.ContainsFunc(e.Children, func(child schema.Expr) bool { return !grants(child) })
 	}
 	return true
+}
+
+// isEmpty reports whether a branch grants nobody anything after the deletion.
+func (o *objectRemoval) isEmpty(b branch, depth int) bool {
+	grants, isKnown := o.grantsAnybody[b]
+	if !isKnown {
+		grants = o.mayGrant(b.atom, b.expr, anybody, depth)
+		o.grantsAnybody[b] = grants
+	}
+	return !grants
 }
 
 // mayGrantDirectly implements mayAllow for the atom's own tuples with one kind of subject.
