@@ -74,16 +74,11 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 // tuples come before any other change that affects equally many subjects, because such a change also affects whoever
 // joins a group later.
 //
-// The counts of incomplete effects say only how far the comparison got. So a remedy is narrower than those only if it affects
-// fewer objects than each of them. Among all wider remedies, the one nearest to the question's object comes first, so a role in
+// The counts of incomplete effects say only how far the comparison got. So such a remedy counts as wide, like one that
+// affects more than MaxCountedObjects. Among the wide remedies, the one nearest to the question's object comes first, so a role in
 // its organization precedes a role on the whole platform. Then the schema decides: a relation that feeds fewer permissions comes first.
 func (s *search) sortByHarm(remedies []Remedy, removesAccess bool) {
-	wide := math.MaxInt
-	for _, m := range remedies {
-		if !m.Impact.IsComplete() {
-			wide = min(wide, max(m.OtherObjects, 1))
-		}
-	}
+	wide := s.graph.Thresholds().MaxCountedObjects + 1
 	harm := func(m Remedy) []int {
 		subjects, objects, size := m.OtherSubjects, m.OtherObjects, m.size()
 		isOwn := s.allNameSubject(m.Changes...)

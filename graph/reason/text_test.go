@@ -7,6 +7,9 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/impact"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -70,7 +73,8 @@ func TestSortByHarm_LetsTheSchemaDecideAmongIncompleteEffects(t *testing.T) {
 	remedies := []Remedy{
 		remedy("member", 900, 12, false), remedy("editor", 20_000, 5, true), remedy("guest", 8000, 3, false), remedy("author", 0, 20, true),
 	}
-	s := &search{question: &graph.Question{Subjects: []tuple.Subject{ann}}}
+	g := harness.Must(graph.Compile(harness.Must(schema.Parse("definition user {}")), harness.Must(store.ViewOf(nil, 0, nil)).Symbols()))
+	s := &search{graph: g, question: &graph.Question{Subjects: []tuple.Subject{ann}}}
 	s.sortByHarm(remedies, false)
 	var got []string
 	for _, m := range remedies {

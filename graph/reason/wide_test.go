@@ -165,6 +165,34 @@ definition doc {
 	}
 }
 
+// The auditor's effects are cut off among customers that have not consented, before any object has been counted.
+func TestRemedy_AnAbandonedCountDoesNotReorderTheOthers(t *testing.T) {
+	tn := newTenant(t, `definition user {}
+definition team { relation member: user }
+definition platform { relation auditor: user }
+definition org {
+	relation platform: platform
+	relation admin: user
+	relation consent: user:*
+	permission _inspect = admin + (platform->auditor & consent)
+}
+definition folder { relation viewer: team#member }
+definition doc {
+	relation org: org
+	relation folder: folder
+	permission view = org->_inspect + folder->viewer
+}`, strings.Fields("org:a#platform@platform:main org:a#consent@user:* folder:f#viewer@team:t#member"+
+		repeat(2, "doc:$#folder@folder:f")+repeat(50, "doc:$#org@org:a")+repeat(1500, "org:$#platform@platform:main")))
+	var got []string
+	for _, m := range tn.why(t, "doc:0#view@user:ben").Remedies {
+		got = append(got, m.String())
+	}
+	want := []string{"add team:t#member@user:ben", "add org:a#admin@user:ben", "add platform:main#auditor@user:ben"}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("remedies (-want +got):\n%s", diff)
+	}
+}
+
 // Searching from the subject must not change the paths or their order, and truncation must not hide a near miss silently.
 func TestReason_LongRowsAgreeWithShortRowsOnRandomWorlds(t *testing.T) {
 	isReached := func(r *reason.Reason) bool {
