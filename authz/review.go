@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"time"
 
@@ -207,17 +208,39 @@ func reviewedPermissions(g *graph.Graph, typ, name string) []review.Permission {
 // objectReviewNames returns the names that a review of objects of type d lists: its actions, and the relations that no
 // action covers. Such a review does not show the other objects to which a private permission passes access on.
 //
-// An action covers the relations that it grants through on the same object. It covers a relation that it subtracts only
-// if that relation grants nothing elsewhere.
+// An action covers the relations that it grants through on the same object, unless a private permission that no action
+// uses grants more through them: over another arrow, or without an intersection. An action covers a relation that it
+// subtracts only if that relation grants nothing elsewhere.
 func objectReviewNames(g *graph.Graph, d *schema.Definition) []string {
 	names := actionsOfDefinition(g.Schema(), d)
 	if len(names) == len(d.Relations) {
 		return names
 	}
-	uses := usesOf(d, names)
+	rewrites := make(map[string]schema.Expr, len(d.Relations))
 	for _, r := range d.Relations {
-		isBan := uses[relationUse{r.Name, true}] && g.Dependencies().Polarity(d.Name, r.Name) == schema.Denies
-		if !r.IsPermission() && !uses[relationUse{r.Name, false}] && !isBan {
+		if r.Rewrite != nil {
+			rewrites[r.Name] = r.Rewrite
+		}
+	}
+	public := usesOf(names, rewrites)
+	isCovered, isSubtracted := map[string]bool{}, map[string]bool{}
+	for use := range public {
+		if use.isSubtracted {
+			isSubtracted[use.name] = true
+		} else {
+			isCovered[use.name] = true
+			delete(rewrites, use.name)
+		}
+	}
+	// No action grants through the rewrites that are left.
+	for use := range usesOf(slices.Collect(maps.Keys(rewrites)), rewrites) {
+		if !use.isSubtracted && !public[use] && !public[relationUse{name: use.name, target: use.target}] {
+			isCovered[use.name] = false
+		}
+	}
+	for _, r := range d.Relations {
+		isBan := isSubtracted[r.Name] && g.Dependencies().Polarity(d.Name, r.Name) == schema.Denies
+		if !r.IsPermission() && !isCovered[r.Name] && !isBan {
 			names = append(names, r.Name)
 		}
 	}
@@ -227,40 +250,41 @@ func objectReviewNames(g *graph.Graph, d *schema.Definition) []string {
 // A relationUse says that an expression reads a relation or permission of its own object.
 type relationUse struct {
 	name string
+	// target is the right side of the arrow that follows the relation, or empty.
+	target string
 	// isSubtracted is set if the use is on the right side of an odd number of exclusions.
 	isSubtracted bool
+	// isIntersected is set if the use is inside an intersection.
+	isIntersected bool
 }
 
-// usesOf returns what the given permissions of d read on their own object, directly or through other permissions.
-func usesOf(d *schema.Definition, permissions []string) map[relationUse]bool {
+// usesOf returns what the given permissions read on their own object, directly or through the permissions in rewrites.
+func usesOf(permissions []string, rewrites map[string]schema.Expr) map[relationUse]bool {
 	type operand struct {
-		expr         schema.Expr
-		isSubtracted bool
+		expr                        schema.Expr
+		isSubtracted, isIntersected bool
 	}
 	var queue []operand
 	for _, name := range permissions {
 		queue = append(queue, operand{expr: &schema.Ref{Name: name}})
 	}
-	rewrites := make(map[string]schema.Expr, len(d.Relations))
-	for _, r := range d.Relations {
-		rewrites[r.Name] = r.Rewrite
-	}
 	uses := map[relationUse]bool{}
 	for ; len(queue) > 0; queue = queue[1:] {
-		isSubtracted := queue[0].isSubtracted
+		isSubtracted, isIntersected := queue[0].isSubtracted, queue[0].isIntersected
 		switch e := queue[0].expr.(type) {
 		case *schema.Ref:
-			if use := (relationUse{e.Name, isSubtracted}); !uses[use] {
+			if use := (relationUse{e.Name, "", isSubtracted, isIntersected}); !uses[use] {
 				uses[use] = true
-				queue = append(queue, operand{rewrites[e.Name], isSubtracted})
+				queue = append(queue, operand{rewrites[e.Name], isSubtracted, isIntersected})
 			}
 		case *schema.Arrow:
-			uses[relationUse{e.Tupleset, isSubtracted}] = true
+			uses[relationUse{e.Tupleset, e.Target, isSubtracted, isIntersected}] = true
 		case *schema.Exclusion:
-			queue = append(queue, operand{e.Base, isSubtracted}, operand{e.Minus, !isSubtracted})
+			queue = append(queue, operand{e.Base, isSubtracted, isIntersected}, operand{e.Minus, !isSubtracted, isIntersected})
 		default:
+			_, isIntersection := e.(*schema.Intersection)
 			for _, child := range schema.Children(e) {
-				queue = append(queue, operand{child, isSubtracted})
+				queue = append(queue, operand{child, isSubtracted, isIntersected || isIntersection})
 			}
 		}
 	}

@@ -122,6 +122,31 @@ definition doc {
 	}
 }
 
+func TestReview_OfAnObjectListsARelationThroughWhichAPrivatePermissionGrantsMore(t *testing.T) {
+	w := newWorld(t)
+	w.schema(`definition user { relation manager: user }
+definition folder {
+	relation parent: folder
+	relation owner: user
+	relation editor: user
+	relation author: user
+	permission manage = owner + parent->manage + author->manager
+	permission publish = editor & owner
+	permission _shared = owner + editor + author + parent->_shared
+}`)
+	w.touch("folder:a#author@user:eve", "folder:e#editor@user:eve", "folder:o#owner@user:eve", "folder:p#parent@folder:e")
+	for target, want := range map[string]string{
+		"folder:a": "user:eve author folder:a ann",
+		"folder:e": "user:eve editor folder:e ann",
+		"folder:o": "user:eve manage folder:o ann",
+		"folder:p": "folder:e parent folder:p ann",
+	} {
+		if got := w.reviewText(t.Context(), target, ReviewRequest{}); got != want {
+			t.Errorf("%s: got %q, want %q", target, got, want)
+		}
+	}
+}
+
 func TestReview_RemainingKeepsTheRelationsThatAreNotRemovable(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:rex", "doc:a#banned@user:rex", "doc:a#viewer@group:g#member", "group:g#member@user:rex")
