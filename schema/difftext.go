@@ -104,25 +104,28 @@ func (d *differ) sentence(m member, old, new *Relation, kinds kindChange, dir di
 	if old.IsPermission() != new.IsPermission() {
 		parts = append(parts, fmt.Sprintf("was a %v and is now a %v", declKindOf(old), declKindOf(new)))
 	} else {
-		parts = append(parts, kindSentences(m, kinds)...)
-		if !sameExpr(old, new) {
+		parts = append(parts, kindSentences(new, kinds)...)
+		// A relation with other subject types does not allow the same subjects, even if its expression is equivalent.
+		if !sameExpr(old, new) && (!same || kinds.direction() == 0) {
 			parts = append(parts, d.exprSentences(m, old.Expr(), new.Expr(), dir, same)...)
 		}
 	}
 	return fmt.Sprintf("%s#%s: %s", m.typ, m.name, strings.Join(parts, "; "))
 }
 
-// kindSentences describes the subject types that the relation m now accepts and no longer accepts.
-func kindSentences(m member, k kindChange) []string {
+// kindSentences describes the subject types that r now accepts and no longer accepts.
+func kindSentences(r *Relation, k kindChange) []string {
 	var parts []string
 	if len(k.added) > 0 {
 		text := "now also accepts " + nameList(kindNames(k.added))
 		for _, t := range k.added {
 			switch {
+			case !slices.ContainsFunc(alternatives(r.Expr()), func(e Expr) bool { _, isThis := e.(*This); return isThis }):
+				// A tuple alone may not be enough for this relation.
 			case t.Wildcard:
-				text += fmt.Sprintf("; one tuple can now make every %s %s", t.Type, m.name)
+				text += fmt.Sprintf("; one tuple can now make every %s %s", t.Type, r.Name)
 			case t.Relation != "":
-				text += fmt.Sprintf("; one tuple can now make all subjects with %s on a %s %s", t.Relation, t.Type, m.name)
+				text += fmt.Sprintf("; one tuple can now make all subjects with %s on a %s %s", t.Relation, t.Type, r.Name)
 			}
 		}
 		parts = append(parts, text)
@@ -139,58 +142,20 @@ func (d *differ) exprSentences(m member, old, new Expr, dir direction, same bool
 	if same {
 		return []string{"is written differently but allows and denies the same subjects; only errors and missing context may be reported differently"}
 	}
-	if out := sentences(d.old.defs[m.typ], d.new.defs[m.typ], old, new); len(out) > 0 {
-		return out
+	x := &operandDiff{differ: d, typ: m.typ, newExpr: new}
+	out := x.describe(old, new)
+	switch {
+	case len(out) > 0 && !x.hasEdits:
+		// The sentences already say who gains or loses.
+	case dir == wider:
+		out = append(out, "this change can only add subjects")
+	case dir == narrower:
+		out = append(out, "this change can only remove subjects")
+	case len(out) == 0:
+		out = append(out, fmt.Sprintf("allows a subject that %s, instead of one that %s", d.new.defs[m.typ].describeSubjects(new),
+			d.old.defs[m.typ].describeSubjects(old)))
 	}
-	switch dir {
-	case wider:
-		return []string{"is wider: no subject loses it, some may gain it"}
-	case narrower:
-		return []string{"is narrower: no subject gains it, some may lose it"}
-	}
-	return []string{fmt.Sprintf("allows a subject that %s, instead of one that %s", d.new.defs[m.typ].describeSubjects(new),
-		d.old.defs[m.typ].describeSubjects(old))}
-}
-
-// sentences describes the operands that were added to or removed from the outermost operator. It
-// returns nil if the expressions are too different for that.
-func sentences(oldDef, newDef *Definition, old, new Expr) []string {
-	if _, none := new.(*Nil); none {
-		return []string{"no subject has it any more"}
-	}
-	if _, none := old.(*Nil); none {
-		return formatExprs(newDef, []Expr{new}, "a subject that %s gains it; before, no subject had it")
-	}
-	oldBase, oldMinus := splitExclusion(old)
-	newBase, newMinus := splitExclusion(new)
-	if len(oldMinus)+len(newMinus) > 0 {
-		removed, added, _ := diffExprs(oldMinus, newMinus)
-		out := slices.Concat(formatExprs(oldDef, removed, "a subject that %s is no longer excluded"), formatExprs(newDef, added, "a subject that %s loses it"))
-		switch {
-		case PrintExpr(oldBase) == PrintExpr(newBase):
-			return out
-		case len(out) > 0:
-			return nil
-		}
-		return sentences(oldDef, newDef, oldBase, newBase)
-	}
-	if removed, added, kept := diffExprs(conjuncts(old), conjuncts(new)); kept > 0 {
-		return slices.Concat(formatExprs(newDef, added, "a subject keeps it only if it also %s"),
-			formatExprs(oldDef, removed, "it is no longer required that a subject %s"))
-	}
-	if removed, added, kept := diffExprs(alternatives(old), alternatives(new)); kept > 0 {
-		return slices.Concat(formatExprs(newDef, added, "a subject that %s gains it"), formatExprs(oldDef, removed, "it is no longer enough that a subject %s"))
-	}
-	return nil
-}
-
-// splitExclusion splits e at its last exclusion, into the base and the excluded alternatives. If e is
-// not an exclusion, it returns e and nil.
-func splitExclusion(e Expr) (base Expr, minus []Expr) {
-	if x, ok := e.(*Exclusion); ok {
-		return x.Base, alternatives(x.Minus)
-	}
-	return e, nil
+	return out
 }
 
 // alternatives returns the operands of e if it is a union, and otherwise e itself.

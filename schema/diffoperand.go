@@ -1,0 +1,145 @@
+package schema
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// An operandDiff describes how the operands of an expression's outermost operator have changed.
+//
+// People approve changes by this text, so it says who gains or loses only for an operand that shares no relation with
+// the others. In "view = owner + edit", removing owner takes nothing away if edit includes it. And if the ban "a & b"
+// becomes "(a + c) & b", nobody is let in. In such cases the text only names the edit.
+type operandDiff struct {
+	*differ
+	typ     string
+	newExpr Expr
+	// hasEdits is set once a sentence names an edit without its effect.
+	hasEdits bool
+}
+
+// An operandRole holds the words for the operands of one operator. The formats take the result of describeSubjects.
+type operandRole struct {
+	noun, separator, addedFormat, removedFormat string
+}
+
+var (
+	asAlternative = operandRole{"alternative", " + ", "a subject that %s gains it", "it is no longer enough that a subject %s"}
+	asRequirement = operandRole{"requirement", " & ", "a subject keeps it only if it also %s", "it is no longer required that a subject %s"}
+	asExclusion   = operandRole{"exclusion", " + ", "a subject that %s loses it", "a subject that %s is no longer excluded"}
+)
+
+// describe returns the sentences for two expressions, or nil if their structures are too different.
+func (x *operandDiff) describe(old, new Expr) []string {
+	oldBase, oldMinus := splitExclusions(old)
+	newBase, newMinus := splitExclusions(new)
+	if _, isNil := newBase.(*Nil); isNil {
+		return []string{"no subject has it any more"}
+	}
+	if _, isNil := oldBase.(*Nil); isNil {
+		return formatExprs(x.new.defs[x.typ], []Expr{new}, "a subject that %s gains it; before, no subject had it")
+	}
+	if PrintExpr(oldBase) == PrintExpr(newBase) {
+		return x.describeOperands(oldMinus, newMinus, asExclusion)
+	}
+	if removed, added, _ := diffExprs(oldMinus, newMinus); len(removed)+len(added) > 0 {
+		return nil
+	}
+	if _, _, kept := diffExprs(conjuncts(oldBase), conjuncts(newBase)); kept > 0 {
+		return x.describeOperands(conjuncts(oldBase), conjuncts(newBase), asRequirement)
+	}
+	if _, _, kept := diffExprs(alternatives(oldBase), alternatives(newBase)); kept > 0 {
+		role := asAlternative
+		if len(newMinus) > 0 {
+			role.addedFormat += " unless it is excluded"
+		}
+		return x.describeOperands(alternatives(oldBase), alternatives(newBase), role)
+	}
+	return nil
+}
+
+// describeOperands describes the difference between the old and the new operands of one operator.
+func (x *operandDiff) describeOperands(old, new []Expr, role operandRole) []string {
+	removed, added, _ := diffExprs(old, new)
+	if x.areIndependent(removed, []Expr{x.newExpr}) && x.areIndependent(added, old) {
+		return slices.Concat(formatExprs(x.new.defs[x.typ], added, role.addedFormat), formatExprs(x.old.defs[x.typ], removed, role.removedFormat))
+	}
+	x.hasEdits = true
+	switch {
+	case len(added) == 0:
+		return []string{fmt.Sprintf("the %s %s is removed", role.noun, role.quote(removed))}
+	case len(removed) == 0:
+		return []string{fmt.Sprintf("the %s %s is added", role.noun, role.quote(added))}
+	}
+	return []string{fmt.Sprintf("the %s %s becomes %s", role.noun, role.quote(removed), role.quote(added))}
+}
+
+// quote returns the operands as one expression in quotation marks.
+func (r operandRole) quote(operands []Expr) string {
+	texts := make([]string, len(operands))
+	for i, e := range operands {
+		texts[i] = PrintExpr(e)
+		if len(operands) > 1 && operator(e) != "" {
+			texts[i] = "(" + texts[i] + ")"
+		}
+	}
+	return `"` + truncated(strings.Join(texts, r.separator)) + `"`
+}
+
+// areIndependent reports whether a and b are known to use no common relation or permission of their object.
+func (x *operandDiff) areIndependent(a, b []Expr) bool {
+	if len(a) == 0 || len(b) == 0 {
+		return true
+	}
+	inA, inB := x.namesIn(a), x.namesIn(b)
+	for name := range inA {
+		if inB[name] {
+			return false
+		}
+	}
+	return inA != nil && inB != nil
+}
+
+// maxNamedParts limits the parts of expressions that one call of namesIn looks at.
+const maxNamedParts = 2000
+
+// namesIn returns the names that the expressions use on their own object, directly or through permissions of either
+// schema. It returns nil if there are too many.
+func (x *operandDiff) namesIn(exprs []Expr) map[string]bool {
+	names := map[string]bool{}
+	queue := slices.Clone(exprs)
+	for i := 0; i < len(queue); i++ {
+		if len(queue) > maxNamedParts {
+			return nil
+		}
+		switch e := queue[i].(type) {
+		case *Ref:
+			for _, s := range []*side{x.old, x.new} {
+				if r := s.relation(member{x.typ, e.Name}); r != nil && !names[e.Name] {
+					queue = append(queue, r.Rewrite)
+				}
+			}
+			names[e.Name] = true
+		case *Arrow:
+			names[e.Tupleset] = true
+		case *Self, *This:
+			names[PrintExpr(e)] = true
+		default:
+			queue = append(queue, Children(e)...)
+		}
+	}
+	return names
+}
+
+// splitExclusions splits "a - b - (c + d)" into the base a and the excluded alternatives. If e is not an exclusion, it
+// returns e and nil.
+func splitExclusions(e Expr) (base Expr, minus []Expr) {
+	for {
+		x, isExclusion := e.(*Exclusion)
+		if !isExclusion {
+			return e, minus
+		}
+		e, minus = x.Base, append(minus, alternatives(x.Minus)...)
+	}
+}
