@@ -55,8 +55,6 @@ func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQues
 	var total Cost
 	for {
 		plan := newCandidatePlan(g, r.Program, shapes, operands)
-		plan.addProgram(r.Program)
-		plan.rest.complete(1)
 		if w.err != nil {
 			return Candidates{}, Cost{Reads: w.totalReads()}, fmt.Errorf("list candidates: %w", w.err)
 		}
@@ -134,6 +132,8 @@ type candidatePlan struct {
 
 	// added holds the rewrites that add has handled.
 	added map[int32]bool
+	// todo is a stack of the rewrites that have yet to be added.
+	todo []int32
 }
 
 // candidateArrow is an arrow over the tuples of one shape.
@@ -162,11 +162,18 @@ func (g *Graph) throughShapes(program int32, through []string) (map[int32]string
 	return shapes, nil
 }
 
-// newCandidatePlan returns an empty plan for listing program. The caller adds to it, and then completes its rest.
+// newCandidatePlan returns the plan for listing program.
 func newCandidatePlan(g *Graph, program int32, through map[int32]string, operands *operandChooser) *candidatePlan {
 	p := &candidatePlan{g: g, through: through, rest: newReverseIndexBuilder(g, operands.fromSubjects), added: map[int32]bool{}}
 	// If the permission refers to itself, the reference means the whole permission and not only the rest.
 	p.rest.addGoal(program)
+	p.addProgram(program)
+	for len(p.todo) > 0 {
+		next := p.todo[len(p.todo)-1]
+		p.todo = p.todo[:len(p.todo)-1]
+		p.add(next)
+	}
+	p.rest.complete(1)
 	return p
 }
 
@@ -178,7 +185,7 @@ func (p *candidatePlan) addProgram(program int32) {
 		return
 	}
 	p.rest.add(source{opMember, program}, reverseEdge{shape: -1}) // a userset is a member of itself
-	p.add(p.g.programs[program].body)
+	p.todo = append(p.todo, p.g.programs[program].body)
 }
 
 // add adds rewrite i to the plan, unless it was added before. It keeps only one operand of an
@@ -192,13 +199,13 @@ func (p *candidatePlan) add(i int32) {
 	case r.op == opCall:
 		p.addProgram(r.from)
 	case r.op == opUnion:
-		for _, k := range g.children[r.from:r.to] {
-			p.add(k)
+		for _, k := range slices.Backward(g.operandsOf(i)) {
+			p.todo = append(p.todo, k)
 		}
 	case r.op == opIntersection:
-		p.add(p.rest.choose(i))
+		p.todo = append(p.todo, p.rest.choose(i))
 	case r.op == opExclusion:
-		p.add(r.from)
+		p.todo = append(p.todo, r.from)
 	case g.isArrowThrough(r, p.through):
 		for _, h := range g.hops[r.from:r.to] {
 			sh := &g.shapes[h.shape]
@@ -226,6 +233,8 @@ type arrowFinder struct {
 	through map[int32]string
 	// hasArrow caches the result of leadsToArrow for each rewrite.
 	hasArrow map[int32]bool
+	// depth counts the calls of leadsToArrow that are in progress.
+	depth int
 }
 
 // firstWithArrow returns the position of the first operand that leads to an arrow, or 0 if none does.
@@ -233,13 +242,14 @@ func (f *arrowFinder) firstWithArrow(operands []int32) int {
 	return max(slices.IndexFunc(operands, f.leadsToArrow), 0)
 }
 
-// leadsToArrow reports whether adding rewrite i to a plan would add an arrow. In cycles it may
+// leadsToArrow reports whether adding rewrite i to a plan would add an arrow. In cycles and beyond maxNested it may
 // miss one, which makes the candidates more numerous, but not wrong.
 func (f *arrowFinder) leadsToArrow(i int32) bool {
 	found, done := f.hasArrow[i]
-	if done {
+	if done || f.depth == maxNested {
 		return found
 	}
+	f.depth++
 	f.hasArrow[i] = false
 	switch r := f.g.rewrites[i]; r.op {
 	case opCall:
@@ -251,6 +261,7 @@ func (f *arrowFinder) leadsToArrow(i int32) bool {
 	default:
 		found = f.g.isArrowThrough(r, f.through)
 	}
+	f.depth--
 	f.hasArrow[i] = found
 	return found
 }

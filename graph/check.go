@@ -182,12 +182,14 @@ func (w *walk) fail(err error) value {
 	return value{truth: failed, cause: uint16(len(w.causes) - 1)}
 }
 
-// tooDeep returns the failed value of a branch that exceeds the depth limit or maxNested.
+// tooDeep returns the failed value of a branch that exceeds the depth limit, maxNested or maxOperators.
 func (w *walk) tooDeep() value {
 	w.memo.truncated = true
 	if w.deep.truth != failed {
 		err := &LimitError{Limit: LimitDepth, Max: w.limits.Depth, Used: w.depth}
-		if w.depth <= w.limits.Depth {
+		if w.operators >= maxOperators {
+			err = &LimitError{Limit: LimitNesting, Max: maxOperators, Used: w.operators + 1}
+		} else if w.depth <= w.limits.Depth {
 			err = &LimitError{Limit: LimitNesting, Max: maxNested, Used: maxNested + 1}
 		}
 		w.deep = w.fail(err)

@@ -63,7 +63,10 @@ func (g *Graph) dependsOn(key dependsKey) dependsOn {
 		return found
 	}
 	f := &dependsFinder{g: g, kinds: key.kinds, seen: map[int32]bool{}, shapes: map[store.ShapeID]bool{}}
-	f.visitProgram(key.program)
+	f.enqueue(key.program)
+	for i := 0; i < len(f.queue); i++ {
+		f.visitRewrite(g.programs[f.queue[i]].body)
+	}
 	found := dependsOn{slices.Sorted(maps.Keys(f.shapes)), f.caveats}
 	next := map[dependsKey]dependsOn{}
 	size := found.bytes()
@@ -85,8 +88,10 @@ func (g *Graph) dependsOn(key dependsKey) dependsOn {
 // dependsFinder collects the shapes that a walk could read. It follows the programs as the walk does,
 // but looks only at the schema.
 type dependsFinder struct {
-	g       *Graph
-	kinds   [2]int32
+	g     *Graph
+	kinds [2]int32
+	// queue lists the programs to visit, and seen is the set of its elements.
+	queue   []int32
 	seen    map[int32]bool
 	shapes  map[store.ShapeID]bool
 	caveats bool
@@ -105,10 +110,10 @@ func (f *dependsFinder) hasAnyKind(row []uint64) bool {
 	return hasBit(row, f.kinds[0]) || f.kinds[1] >= 0 && hasBit(row, f.kinds[1])
 }
 
-func (f *dependsFinder) visitProgram(p int32) {
+func (f *dependsFinder) enqueue(p int32) {
 	if !f.seen[p] {
 		f.seen[p] = true
-		f.visitRewrite(f.g.programs[p].body)
+		f.queue = append(f.queue, p)
 	}
 }
 
@@ -134,11 +139,11 @@ func (f *dependsFinder) visitRewrite(i int32) {
 		for s := r.from; s < r.to; s++ {
 			if sh := &g.shapes[s]; f.hasAnyKind(g.programRow(sh.program)) {
 				f.add(sh)
-				f.visitProgram(sh.program)
+				f.enqueue(sh.program)
 			}
 		}
 	case opCall:
-		f.visitProgram(r.from)
+		f.enqueue(r.from)
 	case opUnion, opIntersection:
 		for _, k := range g.children[r.from:r.to] {
 			f.visitRewrite(k)
@@ -160,7 +165,7 @@ func (f *dependsFinder) visitHops(r rewrite) {
 			f.add(&f.g.shapes[h.shape])
 		}
 		if leads {
-			f.visitProgram(h.target)
+			f.enqueue(h.target)
 		}
 	}
 }

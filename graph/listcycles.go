@@ -1,6 +1,7 @@
 package graph
 
 import (
+	"github.com/pemba-authz/pemba/internal/scc"
 	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -10,27 +11,31 @@ import (
 // the right side of an exclusion or through .all(). A check of such a program can fail even if one
 // operand seems to deny it, so lists must follow all operands there.
 func (g *Graph) computeCycles(pacer *pace.Pacer) {
-	f := &cycleMarker{g: g, pacer: pacer, edges: make([][]cycleEdge, len(g.programs)), vertices: make([]cycleVertex, len(g.programs))}
-	for p := range g.programs {
-		f.appendEdges(&f.edges[p], g.programs[p].body, false)
-	}
-	for p := range g.programs {
-		if f.vertices[p].index == 0 {
-			f.visit(int32(p))
+	edges := make([][]cycleEdge, len(g.programs))
+	finder := scc.New(func(p int32) []int32 {
+		g.appendEdges(pacer, &edges[p], g.programs[p].body, false)
+		targets := make([]int32, len(edges[p]))
+		for i, e := range edges[p] {
+			targets[i] = e.to
 		}
+		return targets
+	})
+	components := make([]int, len(g.programs))
+	for p := range components {
+		components[p] = finder.Component(int32(p))
 	}
 	g.cyclic = make([]bool, len(g.rewrites))
-	negative := map[int32]bool{} // the components that contain a negative edge
+	negative := map[int]bool{} // the components that contain a negative edge
 	for p := range g.programs {
-		pacer.Step(1 + len(f.edges[p]))
-		for _, e := range f.edges[p] {
-			if e.negative && f.vertices[p].component == f.vertices[e.to].component {
-				negative[f.vertices[p].component] = true
+		pacer.Step(1 + len(edges[p]))
+		for _, e := range edges[p] {
+			if e.negative && components[p] == components[e.to] {
+				negative[components[p]] = true
 			}
 		}
 	}
 	for p := range g.programs {
-		g.programs[p].isCyclic = negative[f.vertices[p].component]
+		g.programs[p].isCyclic = negative[components[p]]
 		body := g.programs[p].rewrites
 		for i := body.from; i < body.to; i++ {
 			g.cyclic[i] = g.programs[p].isCyclic
@@ -45,27 +50,10 @@ type cycleEdge struct {
 	negative bool
 }
 
-// cycleVertex is the state of one program in Tarjan's algorithm. index is 0 until the program is
-// visited, and component is 0 until the program leaves the stack.
-type cycleVertex struct {
-	index, low, component int32
-}
-
-// cycleMarker finds the strongly connected components among the programs, with Tarjan's algorithm.
-type cycleMarker struct {
-	pacer      *pace.Pacer
-	g          *Graph
-	edges      [][]cycleEdge
-	vertices   []cycleVertex
-	stack      []int32
-	visited    int32
-	components int32
-}
-
 // appendEdges appends an edge for each program that rewrite i uses.
-func (m *cycleMarker) appendEdges(edges *[]cycleEdge, i int32, negative bool) {
-	g, r := m.g, m.g.rewrites[i]
-	m.pacer.Step(r.size())
+func (g *Graph) appendEdges(pacer *pace.Pacer, edges *[]cycleEdge, i int32, negative bool) {
+	r := g.rewrites[i]
+	pacer.Step(r.size())
 	switch r.op {
 	case opCall:
 		*edges = append(*edges, cycleEdge{r.from, negative})
@@ -81,40 +69,11 @@ func (m *cycleMarker) appendEdges(edges *[]cycleEdge, i int32, negative bool) {
 		}
 	case opUnion, opIntersection:
 		for _, k := range g.children[r.from:r.to] {
-			m.appendEdges(edges, k, negative)
+			g.appendEdges(pacer, edges, k, negative)
 		}
 	case opExclusion:
-		m.appendEdges(edges, r.from, negative)
-		m.appendEdges(edges, r.to, true)
-	}
-}
-
-// visit assigns a component to p and to every unvisited program that p leads to.
-func (m *cycleMarker) visit(p int32) {
-	m.pacer.Step(1 + len(m.edges[p]))
-	m.visited++
-	m.vertices[p].index, m.vertices[p].low = m.visited, m.visited
-	m.stack = append(m.stack, p)
-	for _, e := range m.edges[p] {
-		switch q := &m.vertices[e.to]; {
-		case q.index == 0:
-			m.visit(e.to)
-			m.vertices[p].low = min(m.vertices[p].low, m.vertices[e.to].low)
-		case q.component == 0:
-			m.vertices[p].low = min(m.vertices[p].low, q.index)
-		}
-	}
-	if m.vertices[p].low < m.vertices[p].index {
-		return
-	}
-	m.components++
-	for {
-		last := m.stack[len(m.stack)-1]
-		m.stack = m.stack[:len(m.stack)-1]
-		m.vertices[last].component = m.components
-		if last == p {
-			return
-		}
+		g.appendEdges(pacer, edges, r.from, negative)
+		g.appendEdges(pacer, edges, r.to, true)
 	}
 }
 

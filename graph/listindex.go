@@ -203,6 +203,11 @@ func (index *reverseIndex) hasEdges(n int32) bool {
 // A subject that an intersection allows is allowed by every operand, so following one operand finds it.
 // All operands are needed only if the program can depend on its own negation.
 func (b *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
+	// Only the base of an exclusion leads to results. This is a loop, because thousands of exclusions may be nested, and
+	// choose builds further indexes on the same stack.
+	for b.g.rewrites[i].op == opExclusion {
+		i, guarded = b.g.rewrites[i].from, true
+	}
 	g, r := b.g, b.g.rewrites[i]
 	switch r.op {
 	case opSelf:
@@ -234,8 +239,6 @@ func (b *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
 		for _, k := range g.operandsOf(i) {
 			b.addRewrite(k, to, true)
 		}
-	case opExclusion:
-		b.addRewrite(r.from, to, true)
 	case opArrow, opAll:
 		for _, h := range g.hops[r.from:r.to] {
 			if h.target >= 0 {

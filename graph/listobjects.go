@@ -252,8 +252,10 @@ func (l *objectList) addState(edge *reverseEdge, n store.ObjectID, from origin) 
 	index := l.states.findOrAdd(edge.target, n)
 	s := &l.states.entries[index]
 	switch {
-	case s.mark == isNew && edge.guarded:
+	case s.mark == isNew && edge.guarded && from.nest < maxNested:
+		// Beyond maxNested, a state waits in the queue of open states, which ends the recursion through allow.
 		l.steps++
+		s.nest = from.nest
 		l.evalGuarded(index)
 		return
 	case s.mark == isNew:

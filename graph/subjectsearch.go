@@ -191,17 +191,23 @@ func (s *subjectSearch) add(w *walk, state foundState) {
 		// No tuple names this subject.
 		return
 	}
-	at, isNew := s.table.add(state.number, state.object)
-	if !isNew {
+	at := len(s.states)
+	for s.record(w, state); at < len(s.states); at++ {
+		for _, edge := range s.index.sameObject[s.states[at].number] {
+			s.record(w, foundState{number: edge.target, object: state.object, previous: int32(at), shape: -1})
+		}
+	}
+}
+
+// record appends a state, unless it is known.
+func (s *subjectSearch) record(w *walk, state foundState) {
+	if _, isNew := s.table.add(state.number, state.object); !isNew {
 		return
 	}
 	s.states = append(s.states, state)
 	w.narrowing.bytes += foundStateBytes
 	if state.number == 0 {
 		s.objects = append(s.objects, state.object)
-	}
-	for _, edge := range s.index.sameObject[state.number] {
-		s.add(w, foundState{number: edge.target, object: state.object, previous: at, shape: -1})
 	}
 }
 

@@ -29,6 +29,8 @@ type walk struct {
 	since, until int64
 	// depth is the number of steps from the question's object to the current object.
 	depth int
+	// operators counts the intersections and exclusions that are being evaluated.
+	operators int
 	// reusesMemo is set if several decisions share the memo, as in a list.
 	reusesMemo bool
 	// causes holds the errors that failed values refer to.
@@ -51,7 +53,7 @@ func (w *walk) begin(ctx context.Context, g *Graph, v *store.View, r *Resolved) 
 		w.contextual, w.locals = r.contextual, r.locals
 	}
 	w.since, w.until = math.MinInt64, math.MaxInt64
-	w.steps, w.reads, w.searchReads, w.skipped, w.depth = 0, 0, 0, 0, 0
+	w.steps, w.reads, w.searchReads, w.skipped, w.depth, w.operators = 0, 0, 0, 0, 0, 0
 	w.caveats.used = false
 	w.caveats.time, w.caveats.maxTime = 0, maxCaveatTime
 	w.cycle, w.deep, w.solver, w.err = value{}, value{}, nil, nil
@@ -88,9 +90,15 @@ func (w *walk) eval(i int32, n store.ObjectID) value {
 	case opUnion:
 		return w.union(r.span, n)
 	case opIntersection:
-		return w.intersection(r.span, n)
+		w.operators++
+		v := w.intersection(r.span, n)
+		w.operators--
+		return v
 	case opExclusion:
-		return w.exclusion(r.from, r.to, n)
+		w.operators++
+		v := w.exclusion(r.from, r.to, n)
+		w.operators--
+		return v
 	case opArrow:
 		return w.arrow(r.span, n)
 	case opAll:
@@ -332,9 +340,14 @@ func (w *walk) follow(program int32, n store.ObjectID) value {
 	return v
 }
 
-// maxNested limits the number of programs in progress, whatever the depth limit is. It bounds the
-// size of the goroutine's stack.
-const maxNested = 2000
+// These limits bound the size of the goroutine's stack, whatever the depth limit is.
+const (
+	// maxNested limits the programs in progress.
+	maxNested = 2000
+	// maxOperators limits walk.operators, because one program can nest thousands of them. Unions need no limit, since
+	// no union is the operand of another.
+	maxOperators = 20_000
+)
 
 // call evaluates a program on object n, or returns the value that the memo already has.
 func (w *walk) call(program int32, n store.ObjectID) value {
@@ -361,7 +374,7 @@ func (w *walk) call(program int32, n store.ObjectID) value {
 			return v
 		}
 	}
-	if w.depth > w.limits.Depth || len(w.memo.stack) >= maxNested {
+	if w.depth > w.limits.Depth || len(w.memo.stack) >= maxNested || w.operators >= maxOperators {
 		return w.tooDeep()
 	}
 	return w.fixpoint(index)

@@ -32,7 +32,7 @@ func (w *cascade) runJob(d *deletion) (gone bool, err error) {
 			return false, nil
 		}
 	}
-	return w.deleteSubtree(d.Resource)
+	return w.deleteSubtree(d.Resource, 0)
 }
 
 // withClouds returns a resource and the clouds in it.
@@ -58,13 +58,16 @@ func (w *cascade) removeOwnerBindings(r Resource) (gone bool) {
 	return all && len(w.removed) == 0
 }
 
-// deleteSubtree deletes a resource and everything below it, leaves first.
-func (w *cascade) deleteSubtree(r Resource) (gone bool, err error) {
+// deleteSubtree deletes a resource and everything below it, leaves first. depth is its distance from the job's resource.
+func (w *cascade) deleteSubtree(r Resource, depth int) (gone bool, err error) {
+	if err := checkDepth(r, depth); err != nil {
+		return false, err
+	}
 	for t := range w.c.view.Tuples(childrenOf(r)) {
 		if w.isFull() {
 			return false, nil
 		}
-		if gone, err := w.deleteSubtree(resourceOf(t.Object.ID)); err != nil || !gone {
+		if gone, err := w.deleteSubtree(resourceOf(t.Object.ID), depth+1); err != nil || !gone {
 			return false, err
 		}
 	}

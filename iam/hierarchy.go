@@ -1,6 +1,7 @@
 package iam
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -68,9 +69,9 @@ func children(ctx context.Context, v *authz.ReservedView, r Resource, kind strin
 // below a resource for which enters returns false. It lets other requests run, and ends with ctx.
 func subtree(ctx context.Context, v *authz.ReservedView, r Resource, enters func(Resource) bool) iter.Seq2[Resource, error] {
 	return func(yield func(Resource, error) bool) {
-		var visit func(r Resource) (more bool)
-		visit = func(r Resource) bool {
-			err := authz.Yield(ctx)
+		var visit func(r Resource, depth int) (more bool)
+		visit = func(r Resource, depth int) bool {
+			err := cmp.Or(authz.Yield(ctx), checkDepth(r, depth))
 			if !yield(r, err) || err != nil {
 				return false
 			}
@@ -78,13 +79,13 @@ func subtree(ctx context.Context, v *authz.ReservedView, r Resource, enters func
 				return true
 			}
 			for t := range v.Tuples(childrenOf(r)) {
-				if !visit(resourceOf(t.Object.ID)) {
+				if !visit(resourceOf(t.Object.ID), depth+1) {
 					return false
 				}
 			}
 			return true
 		}
-		visit(r)
+		visit(r, 0)
 	}
 }
 
@@ -188,4 +189,12 @@ func (c *change) rowUnmodified(o tuple.Object, relation string) authz.Requiremen
 
 func beingDeleted(r Resource) *Error {
 	return newError(apierr.BeingDeleted, fmt.Sprintf("%s is being deleted", r), "use another one, or cancel the deletion before it starts")
+}
+
+// checkDepth returns an error if a descent has reached r at a depth that only a damaged tree can have.
+func checkDepth(r Resource, depth int) error {
+	if depth > maxLevels {
+		return internalError("visit the resource tree", fmt.Errorf("more than %d levels above %s", maxLevels, r))
+	}
+	return nil
 }

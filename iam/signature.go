@@ -173,7 +173,7 @@ func (d *dataKey) accessKey(v *authz.ReservedView, id string) (*AccessKey, strin
 	}
 	// A key that was encrypted with a discarded data key counts as missing. No key has an empty
 	// ID, so the call returns the decoy.
-	if dataKeyID, _ := credential.SealedUnder(k.Sealed); dataKeyID != d.ID() {
+	if dataKeyID, _ := credential.SealedUnder(k.Sealed); dataKeyID != d.ID() && id != "" {
 		return d.accessKey(v, "")
 	}
 	secret, err := d.Open(k.Sealed, accessKeyContext(k.ID))

@@ -9,6 +9,14 @@ import (
 // expressions that partials add to a schema.
 const maxIncluded = 200_000
 
+// maxPartialDepth limits the partials that a depth-first search has entered at the same time.
+const maxPartialDepth = 1000
+
+// partialsTooDeep returns the error for a member that includes a partial beyond maxPartialDepth.
+func partialsTooDeep(m Member) *Error {
+	return ErrorAt(m.Spread.Pos, m.Spread.Partial, "partials have more than %d levels of nesting; include the inner ones directly", maxPartialDepth)
+}
+
 // expand fills in the Relations of all partials and definitions. It skips unknown partials and cycles,
 // which Validate reports later.
 func expand(s *Schema) *Error {
@@ -36,7 +44,9 @@ type partialExpander struct {
 	state    map[*Partial]int // inExpansion, expanded, or zero if not visited yet
 	// included counts towards maxIncluded.
 	included int
-	err      *Error
+	// depth counts the partials that are in expansion.
+	depth int
+	err   *Error
 }
 
 // These are the states of a partial during a depth-first search.
@@ -51,7 +61,9 @@ func (x *partialExpander) expandPartial(p *Partial) {
 		return
 	}
 	x.state[p] = inExpansion
+	x.depth++
 	p.Relations = x.relations(p.Members)
+	x.depth--
 	if !slices.ContainsFunc(p.Members, func(m Member) bool { return m.Spread != nil }) {
 		p.Members = nil
 	}
@@ -69,6 +81,10 @@ func (x *partialExpander) relations(members []Member) []*Relation {
 		p := x.partials[m.Spread.Partial]
 		if p == nil {
 			continue
+		}
+		if x.depth == maxPartialDepth {
+			x.err = partialsTooDeep(m)
+			return nil
 		}
 		x.expandPartial(p)
 		if x.state[p] == inExpansion || x.err != nil {
@@ -201,6 +217,8 @@ func (v *validator) checkPartialCycles() {
 			case state[next] == inExpansion:
 				cycle := append(slices.Clone(path[slices.Index(path, next.Name):]), next.Name)
 				v.report(ErrorAt(m.Spread.Pos, next.Name, "cycle of partials: %s", shortCycle(cycle)), nil)
+			case len(path) == maxPartialDepth:
+				v.report(partialsTooDeep(m), nil)
 			default:
 				visit(next)
 			}

@@ -72,8 +72,8 @@ func TestValidate_BoundsHostilePartialsAndTypes(t *testing.T) {
 	}
 	for name, source := range map[string]string{
 		"unknown partials": "use partial\ndefinition d {" + many(40_000, "...p%[1]d;") + "}",
-		"long cycle":       "use partial\n" + many(20_000, "partial p%d { ...p%d }\n") + "partial p20000 { ...p0 }",
-		"many cycles":      "use partial\n" + many(20_000, "partial p%d { ...p%d; ...p0 }\n") + "partial p20000 {}",
+		"long cycle":       "use partial\n" + many(900, "partial p%d { ...p%d }\n") + "partial p900 { ...p0 }",
+		"many cycles":      "use partial\n" + many(900, "partial p%d { ...p%d; ...p0 }\n") + "partial p900 {}",
 		"empty spreads":    "use partial\npartial p {}\ndefinition d {" + strings.Repeat("...p;", 100_000) + "}",
 		"duplicates":       "use partial\npartial p { relation a: d }\ndefinition d {" + strings.Repeat("...p;", 50_000) + "}",
 		"many types":       "use typechecking\n" + many(9000, "definition t%d { relation a: t%d }\n") + "definition t9000 { permission p: t0 = nil }",

@@ -1,14 +1,10 @@
 package schema
 
+import "github.com/pemba-authz/pemba/internal/scc"
+
 // A node is a relation, a permission or an arrow in the dependency graph.
 type node struct {
 	edges []edge
-	// index is the order in which the search found the node. It counts from 1, so zero means
-	// unvisited.
-	index int
-	// low is the smallest index that the node can reach through nodes on the stack.
-	low     int
-	onStack bool
 	// component is the number of the node's strongly connected component, counting from 1.
 	component int
 }
@@ -35,11 +31,21 @@ func (v *validator) findCycles() {
 			v.rels = append(v.rels, rel)
 		}
 	}
-	finder := &cycleFinder{}
-	for _, rel := range v.rels {
-		if rel.index == 0 {
-			finder.visit(&rel.node)
+	var visited []*node
+	finder := scc.New(func(n *node) []*node {
+		visited = append(visited, n)
+		targets := make([]*node, len(n.edges))
+		for i, e := range n.edges {
+			targets[i] = e.to
 		}
+		return targets
+	})
+	for _, rel := range v.rels {
+		finder.Component(&rel.node)
+	}
+	// The search has also visited the arrows.
+	for _, n := range visited {
+		n.component = finder.Component(n)
 	}
 }
 
@@ -97,43 +103,6 @@ func (v *validator) addRewrite(rel *relationInfo, e Expr, negative bool) {
 	default:
 		for _, c := range Children(e) {
 			v.addRewrite(rel, c, negative)
-		}
-	}
-}
-
-// cycleFinder computes strongly connected components (Tarjan 1972).
-type cycleFinder struct {
-	stack      []*node
-	visited    int
-	components int
-}
-
-// visit assigns a component to n and to every unvisited node that n leads to.
-func (f *cycleFinder) visit(n *node) {
-	f.visited++
-	n.index = f.visited
-	n.low = f.visited
-	n.onStack = true
-	f.stack = append(f.stack, n)
-	for _, e := range n.edges {
-		if e.to.index == 0 {
-			f.visit(e.to)
-			n.low = min(n.low, e.to.low)
-		} else if e.to.onStack {
-			n.low = min(n.low, e.to.index)
-		}
-	}
-	if n.low < n.index {
-		return
-	}
-	f.components++
-	for {
-		last := f.stack[len(f.stack)-1]
-		f.stack = f.stack[:len(f.stack)-1]
-		last.onStack = false
-		last.component = f.components
-		if last == n {
-			return
 		}
 	}
 }

@@ -152,6 +152,15 @@ func (d *exprDiff) compare(old, next schema.Expr) {
 // cover adds causes that include every object and subject that e might allow. e is part of the
 // member's expression in the schema s.
 func (d *exprDiff) cover(s *side, member Member, e schema.Expr) {
+	var queue []Member
+	d.coverExpr(s, member, e, &queue)
+	for i := 0; i < len(queue); i++ {
+		d.coverExpr(s, queue[i], s.body(queue[i]), &queue)
+	}
+}
+
+// coverExpr is the part of cover that stays within one expression. It queues the members that e refers to.
+func (d *exprDiff) coverExpr(s *side, member Member, e schema.Expr, queue *[]Member) {
 	switch e := e.(type) {
 	case *schema.Self:
 		d.add("", "")
@@ -163,16 +172,16 @@ func (d *exprDiff) cover(s *side, member Member, e schema.Expr) {
 		to := Member{member.Type, e.Name}
 		if key := (sideMember{s, to}); !d.covered[key] {
 			d.covered[key] = true
-			d.cover(s, to, s.body(to))
+			*queue = append(*queue, to)
 		}
 	case *schema.Exclusion:
-		d.cover(s, member, e.Base)
+		d.coverExpr(s, member, e.Base, queue)
 	case *schema.Intersection:
 		// An intersection allows no more than any of its operands, so covering one is enough.
-		d.cover(s, member, d.smallest(s, e.Children))
+		d.coverExpr(s, member, d.smallest(s, e.Children), queue)
 	default:
 		for _, c := range schema.Children(e) {
-			d.cover(s, member, c)
+			d.coverExpr(s, member, c, queue)
 		}
 	}
 }

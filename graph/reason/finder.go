@@ -17,6 +17,8 @@ type finder struct {
 	subject tuple.Subject
 	// lacks holds the results of lackOf.
 	lacks map[*graph.Step]lack
+	// followed counts the steps that lackOf has followed.
+	followed int
 	// explained maps each relation or permission to the step that explains it in full. firstMention builds it.
 	explained map[name]*graph.Step
 	// assumed maps each tuple that this explanation assumes to grant access to its original step.

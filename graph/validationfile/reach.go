@@ -22,6 +22,8 @@ const (
 	maxReachWork = 5_000_000
 	// maxReachDepth limits the number of rows that are open at the same time.
 	maxReachDepth = 10_000
+	// maxReachNesting limits the expressions in progress in all those rows, and so the size of the stack.
+	maxReachNesting = 2 * maxReachDepth
 )
 
 // A reach computes which subjects each row reaches, by a depth-first search.
@@ -44,6 +46,9 @@ type reach struct {
 
 	// low is the smallest index of an open row on which the current row depends.
 	low int
+
+	// nesting counts the calls of expr that are in progress.
+	nesting int
 
 	// changes counts how often any set has changed.
 	changes int
@@ -130,7 +135,7 @@ func (r *reach) spend(set subjectSet) bool {
 	switch {
 	case r.err != nil:
 		// Keep the first error.
-	case r.work > maxReachWork || len(r.open) > maxReachDepth:
+	case r.work > maxReachWork || len(r.open) > maxReachDepth || r.nesting > maxReachNesting:
 		r.err = errors.New("there are too many subjects or paths, or a cycle passes through an exclusion; use assertions instead")
 	default:
 		r.err = r.ctx.Err()
@@ -140,6 +145,8 @@ func (r *reach) spend(set subjectSet) bool {
 
 // expr returns the subjects of the expression e, evaluated for the object of the current row.
 func (r *reach) expr(current row, e schema.Expr) subjectSet {
+	r.nesting++
+	defer func() { r.nesting-- }()
 	via := []string{"<" + current.object.String() + "#" + current.name + ">"}
 	var operands []subjectSet
 	add := func(set subjectSet) {

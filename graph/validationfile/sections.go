@@ -79,7 +79,8 @@ func parseLines(data []byte) (mapping *yaml.Node, lines []string, err error) {
 		return nil, nil, err
 	}
 	mapping = root.Content[0]
-	if mapping.Style&yaml.FlowStyle == 0 {
+	// An empty mapping has no block style.
+	if mapping.Style&yaml.FlowStyle == 0 || len(mapping.Content) == 0 {
 		text := strings.TrimPrefix(string(data), byteOrderMark)
 		return mapping, strings.SplitAfter(lineBreaks.Replace(text), "\n"), nil
 	}

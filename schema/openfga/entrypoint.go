@@ -26,7 +26,9 @@ type entrySearch struct {
 	visits int
 	// isStraight is set as long as the current search is straight.
 	isStraight bool
-	err        error
+	// depth counts the calls of find that are in progress.
+	depth int
+	err   error
 }
 
 // check returns an error if r has no entry point or the search runs out of steps.
@@ -47,9 +49,14 @@ func (s *entrySearch) find(r *relation, u *openfgav1.Userset) bool {
 	if len(children) == 1 {
 		s.err = errors.New("a union or intersection has less than 2 children")
 	}
+	if s.depth == maxPath {
+		s.err = errPathTooLong
+	}
 	if s.err != nil {
 		return false
 	}
+	s.depth++
+	defer func() { s.depth-- }()
 	if len(children) == 0 {
 		return s.findInLeaf(r, u)
 	}

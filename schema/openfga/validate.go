@@ -118,7 +118,9 @@ func validate(pacer *pace.Pacer, m *openfgav1.AuthorizationModel) ([]*objectType
 		func(r *relation) error {
 			return v.restrict(r, metadata[r.owner].GetRelations()[r.name].GetDirectlyRelatedUserTypes())
 		},
-		v.resolve, findCycle, search.check,
+		v.resolve,
+		func(r *relation) error { return findCycle(r, 0) },
+		search.check,
 	} {
 		for _, t := range types {
 			for _, r := range t.sorted {
@@ -267,8 +269,17 @@ func (v *validator) resolveArrow(t *objectType, u *openfgav1.Userset) error {
 	return v.spend(len(tupleset.subjects))
 }
 
-// findCycle returns an error if following the references of r on the same object runs into a cycle.
-func findCycle(r *relation) error {
+// maxPath limits the relations and operators on the path of a search, and so the size of the stack.
+const maxPath = 10_000
+
+var errPathTooLong = fmt.Errorf("it depends on a chain of more than %d relations and operators; shorten the chain", maxPath)
+
+// findCycle returns an error if following the references of r on the same object runs into a cycle. depth counts
+// the references that have led to r.
+func findCycle(r *relation, depth int) error {
+	if depth == maxPath {
+		return errPathTooLong
+	}
 	if r.isOnPath {
 		return fmt.Errorf("an authorization model cannot contain a cycle: %s depends on itself", schema.QuoteWord(r.name))
 	}
@@ -277,7 +288,7 @@ func findCycle(r *relation) error {
 	}
 	r.isOnPath = true
 	for _, next := range r.references {
-		if err := findCycle(next); err != nil {
+		if err := findCycle(next, depth+1); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/scc"
 	"github.com/pemba-authz/pemba/schema"
 )
 
@@ -33,37 +34,13 @@ func relationsOnCycles(b *budget, edges map[typeEdge]bool) []schema.RelationName
 	for e := range edges {
 		next[e.relation.Type] = append(next[e.relation.Type], e.to)
 	}
-	// This is Tarjan's algorithm. Types on one cycle end with the same value in component.
-	index, component := map[string]int{}, map[string]int{}
-	var stack []string
-	var visit func(typ string) int
-	visit = func(typ string) int {
-		b.spend(1)
-		if component[typ] != 0 {
-			return unconditional
-		}
-		if index[typ] != 0 {
-			return index[typ]
-		}
-		index[typ] = len(index) + 1
-		height, low := len(stack), index[typ]
-		stack = append(stack, typ)
-		for _, to := range next[typ] {
-			low = min(low, visit(to))
-		}
-		if low < index[typ] {
-			return low
-		}
-		for _, done := range stack[height:] {
-			component[done] = index[typ]
-		}
-		stack = stack[:height]
-		return unconditional
-	}
+	finder := scc.New(func(typ string) []string {
+		b.spend(1 + len(next[typ]))
+		return next[typ]
+	})
 	found := map[schema.RelationName]bool{}
 	for e := range edges {
-		visit(e.relation.Type)
-		if component[e.relation.Type] == component[e.to] {
+		if finder.Component(e.relation.Type) == finder.Component(e.to) {
 			found[e.relation] = true
 		}
 	}

@@ -69,7 +69,12 @@ type formula struct {
 	low int
 	// negations counts the exclusions on whose right side the current term is.
 	negations int
+	// nesting counts the expressions that are being translated, in all open terms.
+	nesting int
 }
+
+// maxNesting limits formula.nesting, and so the size of the stack.
+const maxNesting = 10_000
 
 type openTerm struct {
 	depth, negations int
@@ -193,6 +198,11 @@ func (f *formula) term(t term) literal {
 // expr returns a literal that equals e, which is a part of the expression of t.
 func (f *formula) expr(t term, e schema.Expr) literal {
 	f.search.budget.spend(1)
+	if f.nesting == maxNesting {
+		f.search.budget.giveUp("more than %d permissions and operators are nested on one object", maxNesting)
+	}
+	f.nesting++
+	defer func() { f.nesting-- }()
 	switch e := e.(type) {
 	case *schema.Nil:
 		return never

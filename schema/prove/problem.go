@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/scc"
 	"github.com/pemba-authz/pemba/schema"
 )
 
@@ -28,8 +29,6 @@ type problem struct {
 	subjectTypes []string
 	// explored lists the relations and permissions that the invariant and its "for" depend on.
 	explored []*schema.Relation
-	// components is the number of strongly connected components among the explored members.
-	components int
 	// hasNegativeCycle is set if an explored member depends on itself through an exclusion or .all().
 	hasNegativeCycle bool
 	// cyclic lists the relations on the cycles of types that the invariant reaches.
@@ -82,7 +81,8 @@ func newProblem(b *budget, s *schema.Schema, invariant *schema.Invariant) *probl
 		m.Relation, m.isSingle = &narrowed, true
 	}
 
-	e := &explorer{problem: p, budget: b, index: map[*member]int{}, isSubjectType: map[string]bool{}, typeEdges: map[typeEdge]bool{}}
+	e := &explorer{problem: p, budget: b, isSubjectType: map[string]bool{}, typeEdges: map[typeEdge]bool{}}
+	e.finder = scc.New(e.successors)
 	e.visit(p.member(invariant.Type, goal))
 	p.cyclic = relationsOnCycles(b, e.typeEdges)
 	// The relations after "for" are explored for their subject types, but the proof does not depend on them.
@@ -176,51 +176,45 @@ func (p *problem) appendEdges(b *budget, edges []edge, m *member, e schema.Expr,
 // could prove something false.
 func unhandled(e schema.Expr) string { return fmt.Sprintf("prove: a switch does not handle %T", e) }
 
-// An explorer finds the strongly connected components of the members that it visits (Tarjan 1972).
+// An explorer finds the strongly connected components of the members that it visits.
 type explorer struct {
 	problem *problem
 	budget  *budget
-	// index numbers the members in the order of their visits, from 1.
-	index         map[*member]int
-	stack         []*member
+	finder  *scc.Finder[*member]
+	// negated maps each member that the current visit has explored to those that it subtracts or needs in .all().
+	negated       map[*member][]*member
 	isSubjectType map[string]bool
 	typeEdges     map[typeEdge]bool
 }
 
-// visit explores m and all that it depends on. It returns the smallest index of a member on the stack that
-// m leads to, or unconditional if the component of m is complete.
-func (e *explorer) visit(m *member) int {
-	if m.component != 0 {
-		return unconditional
+// visit explores root and all that it depends on.
+func (e *explorer) visit(root *member) {
+	e.negated = map[*member][]*member{}
+	e.finder.Component(root)
+	for m, negated := range e.negated {
+		m.component = e.finder.Component(m)
+		if slices.ContainsFunc(negated, func(to *member) bool { return e.finder.Component(to) == m.component }) {
+			e.problem.hasNegativeCycle = true
+		}
 	}
-	if e.index[m] != 0 {
-		return e.index[m]
-	}
-	e.index[m] = len(e.index) + 1
+}
+
+// successors records m as explored, and returns the members that it depends on directly.
+func (e *explorer) successors(m *member) []*member {
 	e.problem.explored = append(e.problem.explored, m.Relation)
 	if m.Name == self {
 		e.isSubjectType[m.typ] = true
 	}
-	height := len(e.stack)
-	e.stack = append(e.stack, m)
-	low := e.index[m]
+	var all, negated []*member
 	for _, next := range e.problem.appendEdges(e.budget, nil, m, m.Expr(), false) {
 		if step, isStep := typeEdgeOf(m, next); isStep {
 			e.typeEdges[step] = true
 		}
-		low = min(low, e.visit(next.to))
-		// A member that is still on the stack belongs to the component of m.
-		if next.to.component == 0 && (next.isSubtracted || next.isAll) {
-			e.problem.hasNegativeCycle = true
+		all = append(all, next.to)
+		if next.isSubtracted || next.isAll {
+			negated = append(negated, next.to)
 		}
 	}
-	if low < e.index[m] {
-		return low
-	}
-	e.problem.components++
-	for _, done := range e.stack[height:] {
-		done.component = e.problem.components
-	}
-	e.stack = e.stack[:height]
-	return unconditional
+	e.negated[m] = negated
+	return all
 }
