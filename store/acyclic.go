@@ -19,11 +19,15 @@ const (
 	MaxFollowed = 1000
 	// MaxFollowedObjects limits the objects whose tuples Apply looks up for the acyclic relations of one command.
 	// An object counts once, and once more for every relationsPerObject acyclic relations of its type, which take as long.
-	MaxFollowedObjects = 200_000
+	MaxFollowedObjects = 100_000
 	relationsPerObject = 8
+	// A small command gets less: freeFollowedObjects, which is enough for any one tuple, and followedPerTuple for each new
+	// tuple. So the largest import batch may have 10 ancestors per tuple that no other tuple shares, and smaller ones 20.
+	freeFollowedObjects = 5000
+	followedPerTuple    = 20
 	// maxAncestors is the size above which an ancestry empties its cache. It exceeds MaxFollowedObjects, so that a
 	// command cannot make Apply look up the same few objects again and again.
-	maxAncestors = 1 << 18
+	maxAncestors = 1 << 17
 
 	// acyclicMark begins the second line that SingleRelations has for an acyclic relation. No type begins with it.
 	acyclicMark = "^"
@@ -458,9 +462,10 @@ func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
 			added = append(added, newTuple{i, row.object, subject})
 		}
 	}
+	maxLookups := min(freeFollowedObjects+followedPerTuple*len(added), MaxFollowedObjects)
 	for _, t := range added {
 		_, code := h.follow(t.object, t.subject)
-		if code == OK && h.lookups > MaxFollowedObjects {
+		if code == OK && h.lookups > maxLookups {
 			code = CodeTooManyFollowed
 		}
 		if code != OK {

@@ -3,6 +3,7 @@ package store
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/pemba-authz/pemba/test/harness"
@@ -149,25 +150,31 @@ func TestAcyclic_FollowsALimitedNumberOfTuples(t *testing.T) {
 
 func TestAcyclic_LimitsTheObjectsAboveOneWrite(t *testing.T) {
 	if testing.Short() {
-		t.Skip("writes 150 of the longest chains")
+		t.Skip("writes 250,000 tuples")
 	}
 	for _, c := range []struct {
-		name                       string
-		relations, chains, updates int
-		want                       Code
+		name                              string
+		relations, chains, depth, updates int
+		want                              Code
 	}{
-		{"an object counts once, however often it is reached", 1, 70, 1100, OK},
-		{"an object with many relations counts more", 32, 41, 41, CodeTooManyFollowed},
-		{"a smaller write succeeds", 32, 39, 39, OK},
+		{"an object counts once, however often it is reached", 1, 20, MaxFollowed, 1100, OK},
+		{"a small write gets few objects", 1, 6, MaxFollowed, 6, CodeTooManyFollowed},
+		{"an object with many relations counts more", 32, 2, MaxFollowed, 2, CodeTooManyFollowed},
+		{"one tuple always fits", 32, 1, MaxFollowed, 1, OK},
+		{"a default import batch into separate deep trees", 1, 1000, 25, 1000, OK},
+		{"the largest batch into separate trees", 1, MaxUpdates, 10, MaxUpdates, OK},
+		{"the largest batch into deeper trees", 1, MaxUpdates, 11, MaxUpdates, CodeTooManyFollowed},
 	} {
 		s, rev := ready(t), uint64(1)
+		var tuples []string
 		for chain := range c.chains {
-			var tuples []string
-			for i := range MaxFollowed - 1 {
+			for i := range c.depth - 1 {
 				tuples = append(tuples, fmt.Sprintf("dir:%d_%d#up0@dir:%[1]d_%[3]d", chain, i, i+1))
 			}
+		}
+		for batch := range slices.Chunk(tuples, MaxUpdates) {
 			rev++
-			apply(t, s, rev, write(t, OpTouch, tuples...))
+			apply(t, s, rev, write(t, OpTouch, batch...))
 		}
 		var relations, leaves []string
 		for i := range c.relations {
