@@ -37,7 +37,8 @@ type Config struct {
 	Preconditions []client.Precondition
 
 	// IfAllowed is as in client.WriteRequest. The change must be a single write, or planning fails with
-	// ErrAuthorizedNotAtomic. Plan.Import rejects it, and it cannot be combined with Schema.
+	// ErrAuthorizedNotAtomic. An empty change is an error, too. Plan.Import rejects IfAllowed, and it
+	// cannot be combined with Schema.
 	IfAllowed []client.CheckRequest
 
 	// Sync is the fence of a sync's registration or last write, and zero for other writers. The writes of

@@ -17,6 +17,8 @@ var (
 	// ErrAuthorizedNotAtomic reports that a change with Config.IfAllowed may need several writes. An
 	// early write could revoke the permission that the later ones need, and leave the change incomplete.
 	ErrAuthorizedNotAtomic = errors.New("a change with permission checks must fit into one write")
+
+	errAuthorizedEmpty = errors.New("a change with permission checks needs at least one tuple; nothing was checked")
 )
 
 // A BatchError is the error of a request that contained updates.

@@ -54,6 +54,9 @@ func NewPlan(ctx context.Context, c *client.Client, source Source, config Config
 	}
 	p := &Plan{client: c, config: config, source: source, summary: s.summary}
 	switch {
+	case p.total == 0 && len(config.IfAllowed) > 0:
+		// No write would be sent, so the caller could mistake success for an allowed check.
+		return nil, errAuthorizedEmpty
 	case p.isAtomic:
 		p.onlyBatch = s.firstBatch.updates
 		p.source = Updates(p.onlyBatch...)

@@ -2,6 +2,7 @@ package bulktest
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
@@ -32,8 +33,11 @@ func TestPlan_NeverDropsACheck(t *testing.T) {
 	if _, err := bulk.NewPlan(t.Context(), c, source, config); !errors.Is(err, bulk.ErrAuthorizedNotAtomic) {
 		t.Errorf("two writes: got %v, want ErrAuthorizedNotAtomic", err)
 	}
-	config.Schema = "definition user {}"
 	if _, err := bulk.NewPlan(t.Context(), c, bulk.Updates(), config); err == nil {
-		t.Error("a schema: got no error, want one")
+		t.Error("no updates: got no error, want one")
+	}
+	config.Schema = "definition user {}"
+	if _, err := bulk.NewPlan(t.Context(), c, source, config); err == nil || !strings.Contains(err.Error(), "write the schema separately") {
+		t.Errorf("a schema: got %v, want the advice to write it separately", err)
 	}
 }
