@@ -28,7 +28,7 @@ type DeleteObjectRequest struct {
 // DeleteObject deletes the tuples that have r.Object as their object or in their subject, including usersets and expired
 // tuples. It calls use with the result, and returns the error of use. It keeps managed tuples, bans of the object
 // from other objects, and the tuples whose deletion may grant access under any model of the tenant. Tuples that are
-// created during the call also remain. An object without tuples is not an error.
+// created during the call are also reported as kept. An object without tuples is not an error.
 //
 // More than 10,000 tuples take several writes. If one of them might grant access, DeleteObject fails with NotAtomic before
 // the first. A failure after the first write has the reason PartlyDeleted, and it is safe to retry.

@@ -197,6 +197,35 @@ func TestDeleteObject_StopsWhenTheSchemaChanges(t *testing.T) {
 	}
 }
 
+func TestRemoval_ReportsTuplesWrittenDuringTheCall(t *testing.T) {
+	for _, isOffboarding := range []bool{false, true} {
+		w := newWorld(t)
+		w.schema(suspensions)
+		w.touch("doc:a#editor@user:eve", "doc:b#banned@user:eve")
+		tn := defaultTenant(t, w.hooked(func(_ int, propose func() (store.Outcome, error)) (store.Outcome, error) {
+			w.touch("doc:a#guest@user:eve", "doc:a#guest@user:bob")
+			return propose()
+		}))
+		var got []string
+		use := func(r *Removal) error {
+			for _, kept := range r.Kept {
+				got = append(got, kept.String())
+			}
+			return nil
+		}
+		eve := tuple.Subject{Type: "user", ID: "eve"}
+		if isOffboarding {
+			request := OffboardRequest{Subject: eve, SkipPreview: true}
+			harness.NoError(t, tn.Reviews().Offboard(t.Context(), ann, request, func(o *Offboarding) error { return use(&o.Removal) }))
+		} else {
+			harness.NoError(t, tn.DeleteObject(t.Context(), ann, DeleteObjectRequest{Object: eve.Object()}, use))
+		}
+		if want := []string{"doc:b#banned@user:eve", "doc:a#guest@user:eve"}; !slices.Equal(got, want) {
+			t.Errorf("offboarding=%t: got %v kept, want %v", isOffboarding, got, want)
+		}
+	}
+}
+
 // schemaWithBans returns a random schema in which many exclusions depend on other objects. With random.Schema alone,
 // a deletion hardly ever lifts a ban.
 func schemaWithBans(r *rand.Rand) *schema.Schema {

@@ -35,6 +35,8 @@ type Removal struct {
 	Deleted []tuple.Tuple
 	Kept    []KeptTuple
 
+	// filters selects the tuples of the subject or object.
+	filters []tuple.Filter
 	// batches divides Deleted into writes.
 	batches [][]tuple.Tuple
 }
@@ -55,6 +57,7 @@ var keptTexts = map[impact.Risk]string{
 // collect returns the tuples that match any of the filters and that no sync manages, sorted by key. It adds the managed ones to
 // r.Kept. It includes expired tuples, which a reset of the time revives. field is "subject" or "object", for errors.
 func (r *Removal) collect(ctx context.Context, ev *Evaluator, lease graph.Lease, field string, filters ...tuple.Filter) ([]tuple.Tuple, error) {
+	r.filters = filters
 	var tuples []tuple.Tuple
 	var stopErr error
 	size, managed := 0, managersOf(ev.view)
@@ -156,8 +159,8 @@ func lastWriteLen(tuples []tuple.Tuple) int {
 	return len(tuples)
 }
 
-// apply writes the batches, and sets r.Token. Each write requires the preconditions and the schema of ev, which has
-// the view of the plan. A failure after the first write has the reason PartlyDeleted.
+// apply writes the batches, sets r.Token, and adds the tuples that were written concurrently to r.Kept. Each write requires the
+// preconditions and the schema of ev, which has the view of the plan. A failure after the first write has the reason PartlyDeleted.
 func (r *Removal) apply(ctx context.Context, tn *Tenant, ev *Evaluator, by Caller, preconditions ...Precondition) error {
 	// A holder of a slot must not wait for a write.
 	ev.task.release()
@@ -174,6 +177,39 @@ func (r *Removal) apply(ctx context.Context, tn *Tenant, ev *Evaluator, by Calle
 		}
 		r.Token = result.Token
 		deleted += len(batch)
+	}
+	if err := r.reportNewTuples(ctx, tn, ev.task); err != nil {
+		return removalError(contextError(err), deleted)
+	}
+	return nil
+}
+
+// reportNewTuples completes r.Kept, so that it lists every tuple that remains at r.Token. Otherwise a user who keeps
+// replacing one grant with another would survive a deletion that reports no kept tuples.
+func (r *Removal) reportNewTuples(ctx context.Context, tn *Tenant, work *task) error {
+	after, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: r.Token})
+	if err != nil {
+		return err
+	}
+	defer work.release()
+	isReported := map[tuple.Key]bool{}
+	for _, kept := range r.Kept {
+		if err := work.yield(ctx); err != nil {
+			return err
+		}
+		isReported[kept.Key()] = true
+	}
+	for _, filter := range r.filters {
+		err := after.view.Scan(filter, nil, work.pauser(ctx), func(t tuple.Tuple) bool {
+			if !isReported[t.Key()] {
+				isReported[t.Key()] = true
+				r.Kept = append(r.Kept, KeptTuple{t, "it was written during the deletion, so retry to delete it"})
+			}
+			return true
+		})
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }
