@@ -28,6 +28,7 @@ func newTupleOffboardCommand(env *cli.Env) *cobra.Command {
 		Short: "Delete the tuples of a subject without giving anybody access; list what remains",
 		Long: `Delete the tuples whose subject is exactly SUBJECT. The command shows a preview and asks before
 it writes. If the schema or the tuples to delete change after the preview, nothing is deleted.
+With --yes, it deletes the current tuples without showing a preview.
 To delete a group or another object with all its tuples, use "pemba tuple delete --object".
 
 It keeps bans, the tuples that a sync manages, and every tuple whose deletion may give somebody
@@ -73,7 +74,10 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 	if o.dryRun || len(preview.GetDeleted()) == 0 {
 		return o.finish(preview, "to delete")
 	}
+	// With --yes, nobody has seen the plan. Requiring it would only let the subject block the command by rewriting a tuple.
+	confirmation := &pb.OffboardRequest{Tenant: o.env.Tenant, Subject: request.GetSubject(), SkipPreview: o.yes}
 	if !o.yes {
+		confirmation.Plan = preview.GetPlan()
 		printOffboarding(o.env.Err, preview, "to delete", maxPlanLines)
 		if err := o.env.Confirm(ctx, fmt.Sprintf("Delete %s? [y/N] ", cli.TuplesText(len(preview.GetDeleted())))); err != nil {
 			return err
@@ -83,7 +87,6 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 		return o.env.UndoHint(o.cmd, from, to, "--filter", cli.ShellWord("@"+subject.String()), "--only", deletedTuple)
 	}
 	result := &pb.Offboarding{}
-	confirmation := &pb.OffboardRequest{Tenant: o.env.Tenant, Subject: request.GetSubject(), Plan: preview.GetPlan()}
 	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.Offboard, confirmation, func(part *pb.OffboardResponse) { proto.Merge(result, part.GetOffboarding()) })
 	if err != nil {
 		hint := "repeat the command to see what is left; if tuples were deleted, " + undoHint(preview.GetStartToken(), bulk.Now)
