@@ -246,7 +246,7 @@ func (d *differ) compareMember(m member, old, new *Relation) {
 	d.seeds[m] = append(d.seeds[m], seed{m, dir})
 	d.changes = append(d.changes, Change{
 		Kind: kindOf(dir), Decl: declKindOf(new), Type: m.typ, Name: m.name, Before: old.line(), After: new.line(),
-		Text: d.sentence(m, old, new, kinds, dir, same), KeepsAccess: same && kinds.direction() == 0,
+		Text: d.sentence(m, old, new, kinds, same), KeepsAccess: same && kinds.direction() == 0,
 	})
 }
 

@@ -13,10 +13,8 @@ import (
 // becomes "(a + c) & b", nobody is let in. In such cases the text only names the edit.
 type operandDiff struct {
 	*differ
-	typ     string
-	newExpr Expr
-	// hasEdits is set once a sentence names an edit without its effect.
-	hasEdits bool
+	typ              string
+	oldExpr, newExpr Expr
 }
 
 // An operandRole holds the words for the operands of one operator. The formats take the result of describeSubjects.
@@ -30,15 +28,15 @@ var (
 	asExclusion   = operandRole{"exclusion", " + ", "a subject that %s loses it", "a subject that %s is no longer excluded"}
 )
 
-// describe returns the sentences for two expressions, or nil if their structures are too different.
-func (x *operandDiff) describe(old, new Expr) []string {
-	oldBase, oldMinus := splitExclusions(old)
-	newBase, newMinus := splitExclusions(new)
+// describe returns the sentences for the two expressions, or nil if their structures are too different.
+func (x *operandDiff) describe() []string {
+	oldBase, oldMinus := splitExclusions(x.oldExpr)
+	newBase, newMinus := splitExclusions(x.newExpr)
 	if _, isNil := newBase.(*Nil); isNil {
 		return []string{"no subject has it any more"}
 	}
 	if _, isNil := oldBase.(*Nil); isNil {
-		return formatExprs(x.new.defs[x.typ], []Expr{new}, "a subject that %s gains it; before, no subject had it")
+		return formatExprs(x.new.defs[x.typ], []Expr{x.newExpr}, "a subject that %s gains it; before, no subject had it")
 	}
 	if PrintExpr(oldBase) == PrintExpr(newBase) {
 		return x.describeOperands(oldMinus, newMinus, asExclusion)
@@ -62,10 +60,9 @@ func (x *operandDiff) describe(old, new Expr) []string {
 // describeOperands describes the difference between the old and the new operands of one operator.
 func (x *operandDiff) describeOperands(old, new []Expr, role operandRole) []string {
 	removed, added, _ := diffExprs(old, new)
-	if x.areIndependent(removed, []Expr{x.newExpr}) && x.areIndependent(added, old) {
+	if x.areIndependent(removed, x.newExpr) && x.areIndependent(added, x.oldExpr) {
 		return slices.Concat(formatExprs(x.new.defs[x.typ], added, role.addedFormat), formatExprs(x.old.defs[x.typ], removed, role.removedFormat))
 	}
-	x.hasEdits = true
 	switch {
 	case len(added) == 0:
 		return []string{fmt.Sprintf("the %s %s is removed", role.noun, role.quote(removed))}
@@ -88,11 +85,11 @@ func (r operandRole) quote(operands []Expr) string {
 }
 
 // areIndependent reports whether a and b are known to use no common relation or permission of their object.
-func (x *operandDiff) areIndependent(a, b []Expr) bool {
-	if len(a) == 0 || len(b) == 0 {
+func (x *operandDiff) areIndependent(a []Expr, b Expr) bool {
+	if len(a) == 0 {
 		return true
 	}
-	inA, inB := x.namesIn(a), x.namesIn(b)
+	inA, inB := x.namesIn(a), x.namesIn([]Expr{b})
 	for name := range inA {
 		if inB[name] {
 			return false
@@ -105,7 +102,7 @@ func (x *operandDiff) areIndependent(a, b []Expr) bool {
 const maxNamedParts = 2000
 
 // namesIn returns the names that the expressions use on their own object, directly or through permissions of either
-// schema. It returns nil if there are too many.
+// schema. It returns nil if there are too many, or if a part is "nil", which may cancel the effect of other parts.
 func (x *operandDiff) namesIn(exprs []Expr) map[string]bool {
 	names := map[string]bool{}
 	queue := slices.Clone(exprs)
@@ -123,6 +120,8 @@ func (x *operandDiff) namesIn(exprs []Expr) map[string]bool {
 			names[e.Name] = true
 		case *Arrow:
 			names[e.Tupleset] = true
+		case *Nil:
+			return nil
 		case *Self, *This:
 			names[PrintExpr(e)] = true
 		default:

@@ -50,13 +50,11 @@ func TestDiff_SentencesAreTrue(t *testing.T) {
 	// Each claim gets the subjects that its sentence names, and those that have the permission before and after.
 	claims := map[*regexp.Regexp]func(named, old, new uint64) bool{
 		regexp.MustCompile(`^a subject that (.*) gains it$`):                 func(named, _, new uint64) bool { return named&^new == 0 },
-		regexp.MustCompile(`^a subject that (.*) loses it$`):                 func(named, _, new uint64) bool { return named&new == 0 },
+		regexp.MustCompile(`^a subject that (.*) loses it$`):                 func(named, old, new uint64) bool { return named&new == 0 && named&old != 0 },
 		regexp.MustCompile(`^a subject keeps it only if it also (.*)$`):      func(named, _, new uint64) bool { return new&^named == 0 },
 		regexp.MustCompile(`^it is no longer enough that a subject (.*)$`):   func(named, _, new uint64) bool { return named&^new != 0 },
 		regexp.MustCompile(`^it is no longer required that a subject (.*)$`): func(named, _, new uint64) bool { return new&^named != 0 },
 		regexp.MustCompile(`^a subject that (.*) is no longer excluded$`):    func(named, old, new uint64) bool { return named&new&^old != 0 },
-		regexp.MustCompile(`^this change can only add subjects$`):            func(_, old, new uint64) bool { return old&^new == 0 },
-		regexp.MustCompile(`^this change can only remove subjects$`):         func(_, old, new uint64) bool { return new&^old == 0 },
 	}
 	toExpr := strings.NewReplacer("is ", "", "has ", "", "matches ", "", " or ", " + ")
 	seen := map[*regexp.Regexp]bool{}
@@ -65,6 +63,9 @@ func TestDiff_SentencesAreTrue(t *testing.T) {
 		oldSchema, old := parse(oldText)
 		newSchema, new := parse(newText)
 		for _, change := range diff(t, oldSchema, newSchema) {
+			if change.Kind == Widened && old&^new != 0 || change.Kind == Narrowed && new&^old != 0 {
+				t.Fatalf("seed %d: from %s to %s: got %v, which is false", seed, oldText, newText, change.Kind)
+			}
 			for sentence := range strings.SplitSeq(strings.TrimPrefix(change.Text, "doc#p: "), "; ") {
 				for pattern, holds := range claims {
 					match, named := pattern.FindStringSubmatch(sentence), ^uint64(0)
@@ -72,7 +73,7 @@ func TestDiff_SentencesAreTrue(t *testing.T) {
 						_, named = parse(toExpr.Replace(match[1]))
 					}
 					// An expression such as "a - a" has no subject that could confirm a sentence.
-					if match == nil || named == 0 || new == 0 {
+					if match == nil || named == 0 || old == 0 || new == 0 {
 						continue
 					}
 					seen[pattern] = true

@@ -99,7 +99,7 @@ func caveatSentence(old, new *Caveat) string {
 }
 
 // sentence describes the change of m in plain words, for Change.Text.
-func (d *differ) sentence(m member, old, new *Relation, kinds kindChange, dir direction, same bool) string {
+func (d *differ) sentence(m member, old, new *Relation, kinds kindChange, same bool) string {
 	var parts []string
 	if old.IsPermission() != new.IsPermission() {
 		parts = append(parts, fmt.Sprintf("was a %v and is now a %v", declKindOf(old), declKindOf(new)))
@@ -107,7 +107,7 @@ func (d *differ) sentence(m member, old, new *Relation, kinds kindChange, dir di
 		parts = append(parts, kindSentences(new, kinds)...)
 		// A relation with other subject types does not allow the same subjects, even if its expression is equivalent.
 		if !sameExpr(old, new) && (!same || kinds.direction() == 0) {
-			parts = append(parts, d.exprSentences(m, old.Expr(), new.Expr(), dir, same)...)
+			parts = append(parts, d.exprSentences(m, old.Expr(), new.Expr(), same)...)
 		}
 	}
 	return fmt.Sprintf("%s#%s: %s", m.typ, m.name, strings.Join(parts, "; "))
@@ -137,25 +137,18 @@ func kindSentences(r *Relation, k kindChange) []string {
 }
 
 // exprSentences describes how two expressions differ. It names the added and removed operands if the
-// expressions have a similar structure, and otherwise falls back to a general statement.
-func (d *differ) exprSentences(m member, old, new Expr, dir direction, same bool) []string {
+// expressions have a similar structure, and otherwise falls back to a general statement. It leaves the
+// direction to Change.Kind, which is final only after propagate.
+func (d *differ) exprSentences(m member, old, new Expr, same bool) []string {
 	if same {
 		return []string{"is written differently but allows and denies the same subjects; only errors and missing context may be reported differently"}
 	}
-	x := &operandDiff{differ: d, typ: m.typ, newExpr: new}
-	out := x.describe(old, new)
-	switch {
-	case len(out) > 0 && !x.hasEdits:
-		// The sentences already say who gains or loses.
-	case dir == wider:
-		out = append(out, "this change can only add subjects")
-	case dir == narrower:
-		out = append(out, "this change can only remove subjects")
-	case len(out) == 0:
-		out = append(out, fmt.Sprintf("allows a subject that %s, instead of one that %s", d.new.defs[m.typ].describeSubjects(new),
-			d.old.defs[m.typ].describeSubjects(old)))
+	x := &operandDiff{differ: d, typ: m.typ, oldExpr: old, newExpr: new}
+	if out := x.describe(); len(out) > 0 {
+		return out
 	}
-	return out
+	now, before := d.new.defs[m.typ].describeSubjects(new), d.old.defs[m.typ].describeSubjects(old)
+	return []string{fmt.Sprintf("allows a subject that %s; before, it allowed one that %s", now, before)}
 }
 
 // alternatives returns the operands of e if it is a union, and otherwise e itself.
