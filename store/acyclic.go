@@ -19,15 +19,15 @@ const (
 	MaxFollowed = 1000
 	// MaxFollowedObjects limits the objects whose tuples Apply looks up for the acyclic relations of one command.
 	// An object counts once, and once more for every relationsPerObject acyclic relations of its type, which take as long.
-	MaxFollowedObjects = 100_000
+	MaxFollowedObjects = 200_000
 	relationsPerObject = 8
 	// A small command gets less: freeFollowedObjects, which is enough for any one tuple, and followedPerTuple for each new
-	// tuple. So the largest import batch may have 10 ancestors per tuple that no other tuple shares, and smaller ones 20.
+	// tuple. So a batch of any size fits into trees of 20 levels. A sync needs that, because it cannot send smaller batches.
 	freeFollowedObjects = 5000
 	followedPerTuple    = 20
 	// maxAncestors is the size above which an ancestry empties its cache. It exceeds MaxFollowedObjects, so that a
 	// command cannot make Apply look up the same few objects again and again.
-	maxAncestors = 1 << 17
+	maxAncestors = 1 << 18
 
 	// acyclicMark begins the second line that SingleRelations has for an acyclic relation. No type begins with it.
 	acyclicMark = "^"

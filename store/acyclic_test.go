@@ -150,7 +150,7 @@ func TestAcyclic_FollowsALimitedNumberOfTuples(t *testing.T) {
 
 func TestAcyclic_LimitsTheObjectsAboveOneWrite(t *testing.T) {
 	if testing.Short() {
-		t.Skip("writes 250,000 tuples")
+		t.Skip("writes 450,000 tuples")
 	}
 	for _, c := range []struct {
 		name                              string
@@ -162,8 +162,8 @@ func TestAcyclic_LimitsTheObjectsAboveOneWrite(t *testing.T) {
 		{"an object with many relations counts more", 32, 2, MaxFollowed, 2, CodeTooManyFollowed},
 		{"one tuple always fits", 32, 1, MaxFollowed, 1, OK},
 		{"a default import batch into separate deep trees", 1, 1000, 25, 1000, OK},
-		{"the largest batch into separate trees", 1, MaxUpdates, 10, MaxUpdates, OK},
-		{"the largest batch into deeper trees", 1, MaxUpdates, 11, MaxUpdates, CodeTooManyFollowed},
+		{"the largest batch into separate trees", 1, MaxUpdates, 20, MaxUpdates, OK},
+		{"the largest batch into deeper trees", 1, MaxUpdates, 21, MaxUpdates, CodeTooManyFollowed},
 	} {
 		s, rev := ready(t), uint64(1)
 		var tuples []string
