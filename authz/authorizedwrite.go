@@ -127,6 +127,10 @@ func (w *authorizedWrite) command(ctx context.Context) (store.Command, error) {
 		return c, err
 	}
 	c.Facts, err = w.evaluate(ctx, v)
+	// The log would reject an oversized command without looking up its request ID. Only retries pay for measuring it here.
+	if err == nil && w.choice == graph.OldestProof && len(c.Append(nil)) > store.MaxCommandBytes {
+		err = tooManyFacts()
+	}
 	if err == nil || c.RequestID == "" {
 		return c, err
 	}

@@ -285,6 +285,21 @@ func TestAuthorizedWrite_WideExclusionsFitOrFail(t *testing.T) {
 	}
 }
 
+func TestAuthorizedWrite_RetryReturnsTheFirstResultIfTheFactsNoLongerFit(t *testing.T) {
+	w := newSharingWorld(t, "doc:a#editor@user:ann")
+	r := writeIfAnnMay(t, "share")
+	r.RequestID = w.own.newRequestID()
+	first := harness.Must(w.open().Write(t.Context(), ann, r))
+	var bans []string
+	for i := range 1000 {
+		bans = append(bans, fmt.Sprintf("doc:a#banned@group:%01000d#member", i))
+	}
+	w.touch(bans...)
+	if got, err := w.open().Write(t.Context(), ann, r); err != nil || got != first {
+		t.Errorf("got %v and %v, want %v", got, err, first)
+	}
+}
+
 func TestAuthorizedWrite_NeedsTheCheckScope(t *testing.T) {
 	w := newSharingWorld(t, "doc:a#editor@user:ann")
 	for _, scopes := range []Scopes{AllScopes &^ ScopeCheck, ScopeWrite | ScopeCheck} {

@@ -99,7 +99,7 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	}
 	plan, err := bulk.NewPlan(ctx, s.Client, parseUpdates(expandArgs(args, stdin), o.op), config)
 	if errors.Is(err, bulk.ErrAuthorizedNotAtomic) {
-		return fmt.Errorf("--if-allowed is one atomic write of up to %d different tuples and %d KiB; change fewer tuples at a time",
+		return fmt.Errorf("--if-allowed is one atomic write of up to %d different tuples and %d KiB; remove duplicates, or change fewer tuples",
 			bulk.MaxBatchSize, bulk.MaxBatchBytes>>10)
 	}
 	if errors.Is(err, bulk.ErrReplaceNotAtomic) {
