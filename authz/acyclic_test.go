@@ -133,3 +133,24 @@ definition box {
 	_, err := w.openFor(t.Context()).PreviewWrite(t.Context(), misspelled, time.Minute)
 	wantParts(t, reasonOf(t, err), "INVALID_FIELD")
 }
+
+func TestAcyclic_RestoreVerifiesABatchThatArrivesLate(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	if err := w.BeginRestore(ctx, ann, RestoreRequest{Tenant: "old", Source: "s", Schema: directories, Constraints: directoryConstraints}); err != nil {
+		t.Fatal(err)
+	}
+	i := harness.Must(w.Import(ctx, ann, "old", ImportRequest{ID: "s", Restoring: true}))
+	defer i.Close()
+	racing := w.hooked(func(_ int, propose func() (store.Outcome, error)) (store.Outcome, error) {
+		if err := i.Add(ctx, 2, tuplesOf(updates(t, Touch, "dir:a#parent@dir:b", "dir:b#parent@dir:a"))); err != nil {
+			t.Fatal(err)
+		}
+		harness.Must(i.Next(ctx))
+		return propose()
+	})
+	if _, err := racing.FinishRestore(ctx, ann, RestoreEnd{Tenant: "old", Source: "s"}); err == nil || reasonOf(t, err) != "RESTORE_INCOMPLETE" {
+		t.Fatalf("got %v, want an error about the two tuples that arrived after the verification", err)
+	}
+	_, reason := w.finishRestore("s", 2)
+	wantParts(t, reason, "CONSTRAINT_BROKEN")
+}

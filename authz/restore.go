@@ -178,6 +178,17 @@ func (s *Service) FinishRestore(ctx context.Context, by Caller, r RestoreEnd) (t
 	if err != nil {
 		return "", err
 	}
+	for {
+		token, err = tn.verifyAndOpen(ctx, by, r)
+		if !hasReason(err, apierr.PreconditionFailed) {
+			return token, err
+		}
+	}
+}
+
+// verifyAndOpen makes one attempt to finish a restore. It fails with PreconditionFailed if the tenant changes during
+// the verification, as it does when an import batch arrives late.
+func (tn *Tenant) verifyAndOpen(ctx context.Context, by Caller, r RestoreEnd) (token string, err error) {
 	closed := tn.restoring()
 	v, err := closed.restoredView(ctx, r.Source)
 	if hasReason(err, apierr.UnknownTenant) {
@@ -202,7 +213,8 @@ func (s *Service) FinishRestore(ctx context.Context, by Caller, r RestoreEnd) (t
 		return "", err
 	}
 	out, err := tn.log.propose(ctx, store.Command{
-		Kind: store.KindOpenTenant, Tenant: tn.name.stored, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason,
+		Kind: store.KindOpenTenant, Tenant: tn.name.stored, Incarnation: v.Incarnation(), VerifiedAt: v.Revision(),
+		Actor: by.Name, Address: by.Address, Reason: by.Reason,
 	})
 	if err != nil {
 		return "", err

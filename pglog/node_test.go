@@ -157,8 +157,19 @@ func TestChangeTenant_CopiesAgreeAfterDeletionAndRestore(t *testing.T) {
 	propose(t, held, store.Command{Kind: store.KindCreateTenant, Tenant: closed}, store.OK)
 	write := change(closed, store.OpTouch, "new")
 	write.Records = []store.RecordUpdate{{Key: store.StoreRecord, Value: []byte("{}")}}
-	propose(t, held, write, store.OK)
-	opened := propose(t, held, store.Command{Kind: store.KindOpenTenant, Tenant: "shop"}, store.OK)
+	before, err := b.awaitHead(t.Context(), "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	open := store.Command{Kind: store.KindOpenTenant, Tenant: "shop", VerifiedAt: before.revision}
+	planned, _ := held.planChange(before, open)
+	written := propose(t, held, write, store.OK)
+	if revision, err := b.changeHead(&planned); revision != 0 || err != nil {
+		t.Fatalf("a rename that was planned before the last write: got the revision %d and %v, want no change", revision, err)
+	}
+	propose(t, held, open, store.CodePrecondition)
+	open.VerifiedAt = written.Revision
+	opened := propose(t, held, open, store.OK)
 	if has(held, "old") || has(held, "late") || !has(held, "new") {
 		t.Error("the restored tenant does not have exactly its own tuple")
 	}

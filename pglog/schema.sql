@@ -192,7 +192,7 @@ END $$;
 
 -- change_head appends an entry that creates, renames or deletes a tenant, or begins a term, and returns its revision. It
 -- returns 0 if the head does not have old_version, which is 0 for a head that does not exist. It also returns 0 if a new
--- term would not follow the entry old_entry, or if the entry lacks a new term that it needs. See headChange.
+-- term or a rename would not follow the entry old_entry, or if the entry lacks a new term that it needs. See headChange.
 CREATE FUNCTION pemba_log.change_head(
     of_tenant text, new_identity bytea, old_version bigint, old_entry bigint, new_version bigint, new_name text, is_first boolean,
     new_store_record bytea, new_incarnation bigint, new_id bigint, new_data bytea, snapshot_after bigint
@@ -212,6 +212,10 @@ BEGIN
     END IF;
     SELECT * INTO newest FROM pemba_log.newest_entry(of_tenant, 0);
     new_name := nullif(new_name, '');
+    -- A rename ends a restore, whose data has been verified only up to old_entry.
+    IF new_name <> h.name AND coalesce(newest.entry_id, 0) <> old_entry THEN
+        RETURN 0;
+    END IF;
     IF new_incarnation > h.incarnation THEN
         IF coalesce(newest.entry_id, 0) <> old_entry THEN
             RETURN 0;

@@ -154,6 +154,9 @@ func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
 		return change, store.CodeTenantUnknown
 	case c.Incarnation != 0 && c.Incarnation != h.tenantIncarnation:
 		return change, store.CodeTenantIncarnation
+	case c.VerifiedAt != 0 && c.VerifiedAt != h.revision:
+		// The head does not say what the later entries have changed, so this is stricter than Apply.
+		return change, store.CodePrecondition
 	}
 	return change, store.OK
 }

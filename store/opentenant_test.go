@@ -202,3 +202,30 @@ func TestStored_FindsTuplesByKey(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenTenant_RequiresTheVerifiedData(t *testing.T) {
+	inRestore := func(c Command) Command {
+		c.Tenant = restoring
+		return c
+	}
+	for name, c := range map[string]struct {
+		between Command
+		want    Code
+	}{
+		"a new tuple":      {inRestore(write(t, OpTouch, "doc:new#viewer@user:x")), CodePrecondition},
+		"a deletion":       {inRestore(write(t, OpDelete, "doc:3#viewer@user:x")), CodePrecondition},
+		"a record":         {inRestore(Command{Kind: KindWrite, Records: []RecordUpdate{{Key: "k", Value: []byte("v")}}}), CodePrecondition},
+		"the lost history": {Command{Kind: KindHorizon, Horizon: 13}, CodePrecondition},
+		"another tenant":   {write(t, OpTouch, "doc:new#viewer@user:x"), OK},
+	} {
+		open := Command{Kind: KindOpenTenant, Tenant: "old", VerifiedAt: 12}
+		for kind, s := range restoringTenant(t) {
+			other := restored(t, s)
+			apply(t, other, 14, c.between)
+			inSameEntry, afterSnapshot := apply(t, s, 14, c.between, open)[1], apply(t, restored(t, other), 15, open)[0]
+			if inSameEntry.Code != c.want || afterSnapshot.Code != c.want {
+				t.Errorf("%s, %s: got %q in the same entry and %q after a snapshot, want %q", name, kind, inSameEntry.Code, afterSnapshot.Code, c.want)
+			}
+		}
+	}
+}

@@ -18,7 +18,7 @@ const (
 	CodeTenantIncarnation
 	// CodeAlreadyExists means that Updates[Index] creates a tuple that exists.
 	CodeAlreadyExists
-	// CodePrecondition means that Preconditions[Index] does not hold.
+	// CodePrecondition means that Preconditions[Index] does not hold, or that a tenant has changed after VerifiedAt.
 	CodePrecondition
 	// CodeSchemaChanged means that Command.SchemaRevision is not the revision of the current schema, or
 	// that the syncs have changed after Command.SyncsCheckedAt. The command must be validated again.
@@ -55,7 +55,7 @@ const (
 	CodeCycle
 	// CodeTooDeep means that the acyclic relations lead upwards from Updates[Index] through more than MaxFollowed tuples.
 	CodeTooDeep
-	// CodeTooManyFollowed means that the updates up to Updates[Index] have more than MaxFollowedObjects objects
+	// CodeTooManyFollowed means that the updates up to Updates[Index] have too many objects
 	// above them in the acyclic relations.
 	CodeTooManyFollowed
 	// CodeFactsChanged means that Facts.Tuples[Index] does not hold, or that the command's time is outside the interval
