@@ -94,12 +94,27 @@ func TestRaiseObjectRisks_ALimitOnlyKeepsMore(t *testing.T) {
 			return risks
 		}
 		complete := risksWithin(0)
-		for reads := 1; reads < 2000; reads *= 3 {
+		verify := func(reads int) {
 			for i, risk := range risksWithin(reads) {
 				if risk.IsSafe() && risk < complete[i] {
-					t.Fatalf("seed %d: %s has the risk %d within %d reads, want at least %d", seed, own[i], risk, reads, complete[i])
+					t.Fatalf("seed %d: %s has the risk %d within %d reads and the size %d, want at least %d",
+						seed, own[i], risk, reads, w.Graph.Thresholds().MaxImpactSize, complete[i])
 				}
 			}
 		}
+		for reads := 1; reads < 2000; reads *= 3 {
+			verify(reads)
+		}
+		for size := 1; size < 100; size *= 3 {
+			limitSize(w, size)
+			verify(0)
+		}
 	})
+}
+
+// limitSize limits the memory of the impact analyses in w.
+func limitSize(w *oracletest.World, size int) {
+	thresholds := *w.Graph.Thresholds()
+	thresholds.MaxImpactSize = size
+	w.SetThresholds(thresholds)
 }
