@@ -83,6 +83,26 @@ func TestTriggers_SurviveMigrationsOfAComparedColumn(t *testing.T) {
 	}
 }
 
+// An open connection has cached the trigger's expressions, which still refer to the dropped type.
+func TestTriggers_SurviveTheReplacementOfAnEnum(t *testing.T) {
+	for _, key := range []string{"{object: doc}", "{subject: who}", "all"} {
+		d := pgtest.Shared(t).NewDatabase(t)
+		d.Exec(t, `CREATE TYPE person AS ENUM ('ann', 'bob', 'eve'); CREATE TABLE roles (doc int, who person);
+			INSERT INTO roles VALUES (1, 'eve'); GRANT ALL ON roles TO PUBLIC`)
+		file := parse(t, fileOf("SELECT doc AS object, who AS subject FROM roles", "roles: "+key))
+		installSync(t, d, file)
+		marks := "pemba_" + file.Name + ".marks"
+		app := pgtest.Connect(t, d.AppURL)
+		harness.Must(app.Exec(t.Context(), "UPDATE roles SET who = 'ann'"))
+		d.Exec(t, `CREATE TYPE staff AS ENUM ('ann', 'bob'); ALTER TABLE roles ALTER who TYPE staff USING who::text::staff;
+			DROP TYPE person; DELETE FROM `+marks)
+		_, err := app.Exec(t.Context(), "UPDATE roles SET who = 'bob'")
+		if got := d.Query(t, "SELECT count(*) FROM "+marks); err != nil || got == "0" {
+			t.Errorf("with the key %s: got %v and %s marks, want a marked update", key, err, got)
+		}
+	}
+}
+
 func TestInstallSQL_RunsNoStatementOfAQuery(t *testing.T) {
 	d := pgtest.Shared(t).NewDatabase(t)
 	d.Exec(t, shopTables)

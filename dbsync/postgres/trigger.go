@@ -96,8 +96,8 @@ func (t trigger) name() string { return triggerPrefix(t.sync) + shortHash(t.sour
 // which columns a query reads.
 const unchangedPlaceholder = "UNCHANGED"
 
-// body returns the code of the function. A NULL key marks whole relations. That is also the result if a
-// migration has renamed the column or changed its type, so the application's writes do not fail. Unlike a
+// body returns the code of the function. A NULL key marks whole relations. That is also the result of any
+// error in computing a key, for example after a migration, so the application's writes do not fail. Unlike a
 // cast, concat cannot call code that the table's owner has defined. PL/pgSQL prepares each expression again
 // in every transaction, so the code evaluates as few of them as possible.
 //
@@ -108,7 +108,7 @@ func (t trigger) body(unchanged string) string {
         IF %s THEN
           RETURN NULL;
         END IF;
-      EXCEPTION WHEN undefined_column OR datatype_mismatch THEN
+      EXCEPTION WHEN OTHERS THEN
         NULL;
       END;
     END IF;`, unchanged)
@@ -136,7 +136,7 @@ func (t trigger) body(unchanged string) string {
       ELSIF TG_OP = 'DELETE' THEN
         key := concat(OLD.%[2]s);
       END IF;
-    EXCEPTION WHEN undefined_column OR datatype_mismatch THEN
+    EXCEPTION WHEN OTHERS THEN
       key := NULL;
     END;
     %[1]s key);
