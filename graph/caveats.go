@@ -59,7 +59,7 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 	case err != nil:
 		if values, _ := tuple.DecodeContext([]byte(stored)); values != nil {
 			mismatch := checkStored(t.caveat, values)
-			if mismatch != nil && w.g.Schema().IsOpenFGA() {
+			if mismatch != nil && w.g.Schema().IsOpenFGA() && t.caveat.IsMistyped(values) {
 				return unfitContext
 			}
 			if mismatch != nil {

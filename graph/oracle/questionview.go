@@ -133,12 +133,7 @@ func (w *World) hasValidContext(t tuple.Tuple) bool {
 		return true
 	}
 	stored, err := tuple.DecodeContext([]byte(t.Context))
-	for name, value := range stored {
-		if w.Caveats[t.Caveat].Check(name, value) != nil {
-			return false
-		}
-	}
-	return err == nil
+	return err == nil && !w.Caveats[t.Caveat].IsMistyped(stored)
 }
 
 // caveatValue evaluates t's caveat. Values in t's stored context override those in q's context.
