@@ -19,7 +19,7 @@ const objectDeletionFix = "first delete the objects that refer to this one, or a
 // A DeleteObjectRequest names the object whose tuples are to be deleted.
 type DeleteObjectRequest struct {
 	Object tuple.Object
-	// AllowAccessGain accepts that subjects may gain access, during the deletion or after it. Only managed tuples are then kept.
+	// AllowAccessGain accepts that subjects may gain access, during the deletion or after it. Managed tuples are still kept.
 	AllowAccessGain bool
 	// DryRun plans the deletion without writing.
 	DryRun bool

@@ -254,7 +254,7 @@ type relationUse struct {
 	target string
 	// isSubtracted is set if the use is on the right side of an odd number of exclusions.
 	isSubtracted bool
-	// isIntersected is set if the use is inside an intersection.
+	// isIntersected is set if the use is inside an intersection, or is an .all().
 	isIntersected bool
 }
 
@@ -278,7 +278,7 @@ func usesOf(permissions []string, rewrites map[string]schema.Expr) map[relationU
 				queue = append(queue, operand{rewrites[e.Name], isSubtracted, isIntersected})
 			}
 		case *schema.Arrow:
-			uses[relationUse{e.Tupleset, e.Target, isSubtracted, isIntersected}] = true
+			uses[relationUse{e.Tupleset, e.Target, isSubtracted, isIntersected || e.All}] = true
 		case *schema.Exclusion:
 			queue = append(queue, operand{e.Base, isSubtracted, isIntersected}, operand{e.Minus, !isSubtracted, isIntersected})
 		default:

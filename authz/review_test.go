@@ -132,14 +132,17 @@ definition folder {
 	relation author: user
 	permission manage = owner + parent->manage + author->manager
 	permission publish = editor & owner
-	permission _shared = owner + editor + author + parent->_shared
+	relation signer: user
+	permission approve = signer.all(manager)
+	permission _shared = owner + editor + author + parent->_shared + signer->manager
 }`)
-	w.touch("folder:a#author@user:eve", "folder:e#editor@user:eve", "folder:o#owner@user:eve", "folder:p#parent@folder:e")
+	w.touch("folder:a#author@user:eve", "folder:e#editor@user:eve", "folder:o#owner@user:eve", "folder:p#parent@folder:e", "folder:s#signer@user:eve")
 	for target, want := range map[string]string{
 		"folder:a": "user:eve author folder:a ann",
 		"folder:e": "user:eve editor folder:e ann",
 		"folder:o": "user:eve manage folder:o ann",
 		"folder:p": "folder:e parent folder:p ann",
+		"folder:s": "user:eve signer folder:s ann",
 	} {
 		if got := w.reviewText(t.Context(), target, ReviewRequest{}); got != want {
 			t.Errorf("%s: got %q, want %q", target, got, want)

@@ -23,7 +23,7 @@ type DeleteObjectRequest struct {
 	Object tuple.Object
 
 	// AllowAccessGain accepts that subjects may gain access, during the deletion or after it, for example
-	// because a ban is lifted. Only managed tuples are then kept.
+	// because a ban is lifted. Managed tuples are still kept.
 	AllowAccessGain bool
 
 	// DryRun reports what would be deleted and kept, and writes nothing.

@@ -41,7 +41,7 @@ type ReviewServiceClient interface {
 	PreviewOffboarding(ctx context.Context, in *PreviewOffboardingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PreviewOffboardingResponse], error)
 	// Offboard deletes the tuples whose subject is exactly the given one. It keeps managed
 	// tuples, bans, and every tuple whose deletion may give somebody access. If the schema or the
-	// tuples to delete are not those of the preview, it fails with the reason PRECONDITION_FAILED.
+	// tuples to delete are not those of the given plan, it fails with the reason PRECONDITION_FAILED.
 	// More than 10,000 tuples take several writes, none of which gives access. After a failure, a new
 	// preview shows what is left.
 	Offboard(ctx context.Context, in *OffboardRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[OffboardResponse], error)
@@ -129,7 +129,7 @@ type ReviewServiceServer interface {
 	PreviewOffboarding(*PreviewOffboardingRequest, grpc.ServerStreamingServer[PreviewOffboardingResponse]) error
 	// Offboard deletes the tuples whose subject is exactly the given one. It keeps managed
 	// tuples, bans, and every tuple whose deletion may give somebody access. If the schema or the
-	// tuples to delete are not those of the preview, it fails with the reason PRECONDITION_FAILED.
+	// tuples to delete are not those of the given plan, it fails with the reason PRECONDITION_FAILED.
 	// More than 10,000 tuples take several writes, none of which gives access. After a failure, a new
 	// preview shows what is left.
 	Offboard(*OffboardRequest, grpc.ServerStreamingServer[OffboardResponse]) error

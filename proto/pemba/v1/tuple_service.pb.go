@@ -1717,7 +1717,7 @@ type DeleteObjectRequest struct {
 	// An object with up to 250,000 tuples. Required.
 	Object *Object `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
 	// Accept that subjects may gain access, during the deletion or after it, for example because a
-	// ban is lifted. Only managed tuples are then kept.
+	// ban is lifted. Managed tuples are still kept.
 	AllowAccessGain bool `protobuf:"varint,3,opt,name=allow_access_gain,json=allowAccessGain,proto3" json:"allow_access_gain,omitempty"`
 	// Report what would be deleted and kept, and write nothing.
 	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`

@@ -217,7 +217,8 @@ func trafficTables(r *bench.Report) []table {
 			Legend: "“Cached” is the share of the checks that the server answered from its cache. " + reads,
 		}
 		for _, c := range s.Costs {
-			t.add(c.Permission, numfmt.Thousands(c.Checks), percent(float64(c.Allowed)/float64(c.Checks)), numfmt.Thousands(c.Errors), percent(float64(c.Cached)/float64(c.Checks)),
+			t.add(c.Permission, numfmt.Thousands(c.Checks), percent(float64(c.Allowed)/float64(c.Checks)),
+				numfmt.Thousands(c.Errors), percent(float64(c.Cached)/float64(c.Checks)),
 				timeText(c.P50), timeText(c.P99), timeText(c.Max), fmt.Sprintf("%.1f", c.MeanReads), numfmt.Thousands(c.MaxReads))
 			if c.Errors > 0 {
 				t.paint("errors", cli.Bad)
