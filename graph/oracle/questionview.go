@@ -127,7 +127,7 @@ func allows(r *schema.Relation, t tuple.Tuple) bool {
 	return false
 }
 
-// hasValidContext reports whether every value in t's stored context is valid for a parameter of t's caveat.
+// hasValidContext reports whether every value in t's stored context has the type of a parameter of t's caveat.
 func (w *World) hasValidContext(t tuple.Tuple) bool {
 	if t.Context == "" {
 		return true
