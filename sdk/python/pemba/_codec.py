@@ -35,6 +35,8 @@ def encode_object(o: Object) -> Message:
 
 
 def encode_subject(s: Subject) -> Message:
+    if not isinstance(s, Subject):
+        raise TypeError(f"a subject must be a pemba.Subject(type, id), but got {s!r}")
     return {"type": s.type, "id": s.id, "relation": s.relation}
 
 

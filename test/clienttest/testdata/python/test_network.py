@@ -228,6 +228,13 @@ def test_no_request_is_sent_without_its_key(kind, serve, key):
     assert raised.value.code == "unauthenticated" and "secret" not in str(raised.value) and not requests
 
 
+def test_an_object_is_not_a_subject(kind, serve):
+    url, requests = serve(response(ALLOWED))
+    with pytest.raises(TypeError, match="pemba.Subject"):
+        wait(connect(kind, url).check(pemba.Check(BEN.object, "open", pemba.Object("user", "ann"))))
+    assert not requests
+
+
 def test_an_asynchronous_key_function(kind, serve):
     async def key():
         return "secret"
