@@ -143,7 +143,7 @@ func TestLoad_RetriesOnTheNextNodeAndGivesUp(t *testing.T) {
 		down := &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) { return nil, status.Error(codes.Unavailable, "down") }}
 		load := down.load(t, Check, 10)
 		load.Retry, load.Duration, load.Timeout = true, time.Second, time.Second
-		if _, err := load.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "no answer") {
+		if _, err := load.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "no response") {
 			t.Errorf("without a node: %v", err)
 		}
 		latest := &pb.Consistency{Level: &pb.Consistency_Latest{Latest: &pb.Consistency_LatestLevel{}}}

@@ -210,7 +210,7 @@ func (l *Load) supervise(ctx context.Context, answerTimes *timeline, fail func(e
 					fail(err)
 				}
 			case <-timeout:
-				fail(fmt.Errorf("requests have no answer %s after the end of the run", l.Timeout))
+				fail(fmt.Errorf("requests still have no response %s after the end of the run", l.Timeout))
 			case <-done:
 				return
 			}

@@ -21,7 +21,7 @@ var (
 )
 
 func timedOut(limit time.Duration) error {
-	return fmt.Errorf("%w: no answer within %s", errTimedOut, limit)
+	return fmt.Errorf("%w: no response within %s", errTimedOut, limit)
 }
 
 // These are the words that replace the figures of a system.

@@ -173,7 +173,7 @@ func seriesNotes(s *bench.Series, rate float64) (notes []string) {
 }
 
 func stallText(s *bench.Stall) string {
-	return fmt.Sprintf("no answer for %s at %.2f s", timeText(s.Seconds*1e6), s.At)
+	return fmt.Sprintf("no response for %s at %.2f s", timeText(s.Seconds*1e6), s.At)
 }
 
 // stepTable has one row for each run of a capacity search. It is empty if there was no search.
