@@ -1,18 +1,18 @@
 # Alert rules for pemba. They expect the scrape job to be named "pemba", and the jobs of
 # "pemba sync follow" to have names that begin with "pemba-sync".
-# Each runbook_url leads to what users notice, the causes and the commands that help.
-# An alert with several conditions names the one that is met in its label "problem".
+# Each runbook_url links to the symptoms, causes and fixes.
+# An alert with several conditions names the one that fired in its "problem" label.
 groups:
   - name: pemba
     rules:
-      # The nodes judge what is a problem, and how severe it is. Each reports the problems of all.
+      # The nodes detect problems and assign their severity. Each node reports the whole cluster's problems.
       - alert: PembaProblem
         expr: max without (instance, pod) (pemba_problem{severity="critical",cause!~"voter_missing|two_voters|catching_up|keys_differ"}) == 1
         for: 30s
         annotations:
           summary: >-
             {{ with $labels.node_id }}Node {{ . }}{{ else }}The cluster{{ end }} has the problem {{ $labels.cause }}
-            {{- with $labels.tenant }} in tenant {{ . }}{{ end }}. "pemba cluster status" prints the details.
+            {{- with $labels.tenant }} in tenant {{ . }}{{ end }}. Run "pemba cluster status" for details.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#problems
       # These problems are normal for a while, as during a rolling restart. The alert keeps the severity of
       # the problem, so a new node that is still catching up is only a warning.
@@ -25,41 +25,41 @@ groups:
         annotations:
           summary: >-
             {{ with $labels.node_id }}Node {{ . }}{{ else }}The cluster{{ end }} has the problem {{ $labels.cause }}
-            {{- with $labels.tenant }} in tenant {{ . }}{{ end }}. "pemba cluster status" prints the details.
+            {{- with $labels.tenant }} in tenant {{ . }}{{ end }}. Run "pemba cluster status" for details.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#problems
-      # The remaining rules cover what no node can know.
+      # The remaining rules cover what the nodes cannot detect themselves.
       - alert: PembaNoNodes
         expr: absent(up{job="pemba"} == 1)
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Prometheus reaches no node.
+          summary: Prometheus cannot scrape any pemba node.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-node-is-not-ready
       - alert: PembaNodeDown
         expr: up{job="pemba"} == 0
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Prometheus does not reach node {{ $labels.instance }}.
+          summary: Prometheus cannot scrape node {{ $labels.instance }}.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#a-node-is-not-ready
       # A rolling restart takes up to one election for each voter.
       - alert: PembaElections
         expr: max(pemba_raft_term) - max(min_over_time(pemba_raft_term[10m])) > max(pemba_raft_members{voter="true"})
         labels: {severity: warning}
         annotations:
-          summary: The leader changes again and again.
+          summary: The cluster has frequent leader elections.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#repeated-elections
       - alert: PembaErrors
         expr: sum by (instance, code) (rate(pemba_requests_total{code=~"Unavailable|ResourceExhausted|Unknown|Internal"}[5m])) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} answers {{ $value | humanize }} requests a second with {{ $labels.code }}.
+          summary: Node {{ $labels.instance }} is failing {{ $value | humanize }} requests per second with {{ $labels.code }}.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#requests-fail
       - alert: PembaSlowChecks
         expr: >-
-          label_replace(histogram_quantile(0.99, sum by (instance, le) (rate(pemba_request_duration_seconds_bucket{method="Check"}[5m]))) > 0.05, "problem", "takes more than 50 ms for one check in a hundred", "", "")
-          or label_replace(sum by (instance) (rate(pemba_expensive_questions_refused_total[5m])) > 0 or pemba_expensive_questions_waiting > 100, "problem", "gets too many expensive questions", "", "")
+          label_replace(histogram_quantile(0.99, sum by (instance, le) (rate(pemba_request_duration_seconds_bucket{method="Check"}[5m]))) > 0.05, "problem", "has a p99 check latency above 50 ms", "", "")
+          or label_replace(sum by (instance) (rate(pemba_expensive_questions_refused_total[5m])) > 0 or pemba_expensive_questions_waiting > 100, "problem", "is receiving too many expensive queries", "", "")
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -70,13 +70,13 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The audit trail of node {{ $labels.instance }} has a new gap.
+          summary: The audit trail on node {{ $labels.instance }} has a new gap.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#the-audit-trail-is-incomplete
       - alert: PembaDecisionsDropped
         expr: increase(pemba_decision_log_dropped_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: The decision log of node {{ $labels.instance }} drops lines.
+          summary: The decision log on node {{ $labels.instance }} is dropping lines.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#the-decision-log-drops-lines
   - name: pemba-database
     rules:
@@ -85,14 +85,14 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.instance }} evicts {{ $value | humanize }} tenants a second.
+          summary: Node {{ $labels.instance }} is evicting {{ $value | humanize }} tenants per second.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#nodes-evict-tenants-all-the-time
   - name: pemba-sync
     rules:
       - alert: PembaSyncNeedsAttention
         expr: >-
-          label_replace(up{job=~"pemba-sync.*"} == 0 or pemba_sync_state{state=~"starting|failing"} == 1, "problem", "has a follower that does not work", "", "")
-          or label_replace(sum by (job, sync) (increase(pemba_sync_drift_tuples_total[2h])) > 0, "problem", "has found drift", "", "")
+          label_replace(up{job=~"pemba-sync.*"} == 0 or pemba_sync_state{state=~"starting|failing"} == 1, "problem", "has an unhealthy follower", "", "")
+          or label_replace(sum by (job, sync) (increase(pemba_sync_drift_tuples_total[2h])) > 0, "problem", "has detected drift", "", "")
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -41,8 +41,8 @@ tests:
           - {labels: '{alertname="PembaErrors"}', value: 1}
           - {labels: '{alertname="PembaNoNodes"}', value: 1}
           - {labels: '{alertname="PembaNodeDown"}', value: 1}
-          - {labels: '{alertname="PembaSlowChecks",problem="takes more than 50 ms for one check in a hundred"}', value: 1}
-          - {labels: '{alertname="PembaSlowChecks",problem="gets too many expensive questions"}', value: 1}
+          - {labels: '{alertname="PembaSlowChecks",problem="has a p99 check latency above 50 ms"}', value: 1}
+          - {labels: '{alertname="PembaSlowChecks",problem="is receiving too many expensive queries"}', value: 1}
 
   - name: all nodes report a problem, and it raises one alert with its severity
     interval: 15s
@@ -61,14 +61,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, node_id: n2, cause: damaged_file}
             exp_annotations:
-              summary: Node n2 has the problem damaged_file. "pemba cluster status" prints the details.
+              summary: Node n2 has the problem damaged_file. Run "pemba cluster status" for details.
               runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#problems
       - alertname: PembaLastingProblem
         eval_time: 16m
         exp_alerts:
           - exp_labels: {severity: warning, tenant: shop, cause: sync_faulty}
             exp_annotations:
-              summary: The cluster has the problem sync_faulty in tenant shop. "pemba cluster status" prints the details.
+              summary: The cluster has the problem sync_faulty in tenant shop. Run "pemba cluster status" for details.
               runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#problems
 
   - name: a rolling restart that takes two minutes for each node and replaces each leader stays quiet
@@ -161,6 +161,6 @@ tests:
       - expr: 'count by (job, problem) (ALERTS{alertstate="firing",alertname="PembaSyncNeedsAttention"})'
         eval_time: 10m
         exp_samples:
-          - {labels: '{job="pemba-sync",problem="has found drift"}', value: 1}
-          - {labels: '{job="pemba-sync-eu",problem="has a follower that does not work"}', value: 1}
-          - {labels: '{job="pemba-sync-new",problem="has a follower that does not work"}', value: 1}
+          - {labels: '{job="pemba-sync",problem="has detected drift"}', value: 1}
+          - {labels: '{job="pemba-sync-eu",problem="has an unhealthy follower"}', value: 1}
+          - {labels: '{job="pemba-sync-new",problem="has an unhealthy follower"}', value: 1}

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: pemba
-description: An authorization service that keeps its data with Raft or in PostgreSQL
+description: An authorization service with built-in Raft storage or PostgreSQL
 type: application
 version: 0.1.0
 appVersion: v0.1.0

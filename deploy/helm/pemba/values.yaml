@@ -52,7 +52,7 @@ keys:
   lines: []
 
 iam:
-  # A Secret with the master.key from "pemba iam master-key". Setting it enables the IAM.
+  # A Secret with the master.key from "pemba iam master-key". Setting it enables IAM.
   existingSecret: ""
   # Set during master key rotation, when the Secret also holds the previous key as old-master.key.
   hasOldMasterKey: false
