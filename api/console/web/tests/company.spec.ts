@@ -351,7 +351,7 @@ test("keys: a wrong one, one for a tenant, and one that is revoked", async ({ pa
   await expect(page.getByRole("main")).toContainText("To see the reason, use a key with the read scope.");
   writeFileSync(company.keysFile, readFileSync(company.keysFile, "utf8").replace(/^checker.*\n/m, ""));
   await expect(async () => {
-    await page.getByRole("button", { name: "Ask" }).click();
+    await page.getByRole("button", { name: "Check", exact: true }).click();
     await expect(page.getByText("Your sign-in is no longer valid.")).toBeVisible({ timeout: 500 });
   }).toPass();
   await page.getByRole("combobox", { name: "Permission" }).fill("edit");

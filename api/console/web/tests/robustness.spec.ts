@@ -11,7 +11,7 @@ test("a new node leads to the first schema and the first tuple", async ({ page, 
   await page.getByRole("button", { name: "Review and apply" }).click();
   await expect(page.getByRole("dialog")).toContainText("document is a new type");
   await page.getByRole("button", { name: "Apply", exact: true }).click();
-  await page.getByRole("link", { name: "Ask" }).click();
+  await page.getByRole("link", { name: "Check", exact: true }).click();
   await page.getByRole("button", { name: "Add a tuple" }).click();
   for (const text of ["document:1", "owner"]) await page.keyboard.type(text).then(() => page.keyboard.press("Tab"));
   await page.keyboard.type("user:ann\n");

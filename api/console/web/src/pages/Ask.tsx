@@ -1,4 +1,4 @@
-// The Ask page checks whether a subject has a permission on an object, and explains the answer.
+// The Check page checks whether a subject has a permission on an object, and explains the answer.
 
 import { create } from "@bufbuild/protobuf";
 import { FlaskConical, History, Link as LinkIcon, MessageCircleQuestion } from "lucide-react";
@@ -64,7 +64,7 @@ export function Ask() {
     input.setSelectionRange(text.length - 2, text.length - 2);
   }
   return (
-    <Page title="Ask" description="Can this subject do this, and why?">
+    <Page title="Check" description="Check whether a subject has a permission on an object, and see why.">
       <Card>
         <Form className="stack tight" onSubmit={submit}>
           <div className="fields">
@@ -78,7 +78,7 @@ export function Ask() {
             />
             <IdField label="Object" isRequired {...field("object")} />
             <Button type="submit" variant="primary">
-              Ask
+              Check
             </Button>
           </div>
           <details ref={context} open={Boolean(question.context)}>
@@ -106,7 +106,7 @@ function Start() {
     <Loaded query={schema.error ? { ...schema, data: undefined } : examples}>
       {(questions) =>
         questions.length || !can("read") ? (
-          <Empty icon={MessageCircleQuestion} title="Ask why someone has access, or why not.">
+          <Empty icon={MessageCircleQuestion} title="Find out why access is allowed or denied.">
             {questions.length > 0 && <p>For example:</p>}
             {questions.map((q) => (
               <Link key={q.object} className="button" to={href("ask", q)}>

@@ -84,7 +84,7 @@ export function AuditTable({ filter }: { filter: Partial<Record<"object" | "call
               empty={
                 next ? (
                   <Empty title="The search is not finished.">
-                    This part of the trail has no matching records. The next page goes further back.
+                    This part of the audit trail has no matching records. The next page goes further back.
                   </Empty>
                 ) : (
                   <Empty title={query.pager.index ? "There are no earlier records." : "The audit trail has no matching records."} />

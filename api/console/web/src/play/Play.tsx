@@ -260,7 +260,7 @@ function Results({
     return (
       <Empty icon={CircleCheck} title="The model does what the assertions say.">
         <p>
-          The other pages use this model too: <Link to={href("ask")}>ask why someone has access</Link>.
+          The other pages use this model too: <Link to={href("ask")}>see why someone has access</Link>.
         </p>
         {proofs}
       </Empty>

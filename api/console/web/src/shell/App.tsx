@@ -45,7 +45,7 @@ interface Entry {
 
 const entries: Entry[] = [
   { path: "play", title: "Playground", page: Play, scopes: ["schema"], nav: ["Model", FlaskConical] },
-  { path: "ask", title: "Ask", page: Ask, scopes: ["read", "check"], schema: true, nav: ["Explore", MessageCircleQuestion] },
+  { path: "ask", title: "Check", page: Ask, scopes: ["read", "check"], schema: true, nav: ["Explore", MessageCircleQuestion] },
   { path: "review", title: "Review", page: Review, scopes: ["check"], schema: true, nav: ["Explore", ClipboardCheck] },
   { path: "tuples", title: "Tuples", page: Tuples, scopes: ["read"], schema: true, nav: ["Model", List] },
   { path: "schema", title: "Schema", page: Schema, scopes: ["read"], nav: ["Model", FileCode] },

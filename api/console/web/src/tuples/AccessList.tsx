@@ -78,7 +78,7 @@ export function AccessList({ listing }: { listing: Listing & { object: Named } }
   ) : (
     <Empty icon={UserX} title={`No ${visible(kind)} has this permission.`}>
       <p>
-        Check the spelling, or <Link to={askOf()}>ask about one of them</Link> to see why.
+        Check the spelling, or <Link to={askOf()}>run a check on one</Link> to see why.
       </p>
     </Empty>
   );
