@@ -200,7 +200,7 @@ func auditError(ctx context.Context, err error) *Error {
 	case errors.Is(err, audit.ErrPosition):
 		// The error quotes no position, because the caller may know only its sealed form.
 		return &Error{Reason: apierr.InvalidField, Field: "from", Message: audit.ErrPosition.Error(),
-			Fix: "send what an earlier answer in the same order has returned"}
+			Fix: "use the value from an earlier response with the same order"}
 	case errors.Is(err, audit.ErrFilling):
 		return &Error{Reason: apierr.AuditIncomplete, Message: err.Error(), Fix: "ask another node, or try again in a minute"}
 	case errors.Is(err, commitlog.ErrNoTrail):

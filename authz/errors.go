@@ -136,7 +136,7 @@ func questionError(err error) *Error {
 	case errors.As(err, &limit):
 		return limitError(limit)
 	case errors.As(err, &cycle):
-		return &Error{Reason: apierr.NegativeCycle, Message: "a cycle passes through an exclusion or .all(); only callers with the scope read may see its objects",
+		return &Error{Reason: apierr.NegativeCycle, Message: "a cycle passes through an exclusion or .all(); only callers with the read scope may see its objects",
 			Fix: "a permission must not depend on its own negation; remove the cycle from the tuples", Err: err}
 	}
 	return contextError(err)
@@ -165,14 +165,14 @@ func caveatError(e *graph.CaveatError) *Error {
 			Metadata: map[string]string{"caveat": e.Caveat}, Err: e}
 	}
 	out := &Error{Reason: apierr.CaveatFailed, Message: fmt.Sprintf("caveat %s: %v", e.Caveat, e.Err),
-		Fix:      "the expression of the caveat fails with these values; correct the expression or the context",
+		Fix:      "the caveat expression fails with these values; correct the expression or the context",
 		Metadata: map[string]string{"caveat": e.Caveat}, Err: e}
 	switch {
 	case errors.As(e.Err, new(*graph.StoredContextError)):
 		out.Fix = "the caveat has changed since the tuple was written; write the tuple again with a context that fits"
 	case e.HasContext:
 		// CEL's errors quote the values that they are about.
-		out.Message = fmt.Sprintf("caveat %s fails for a reason that only callers with the scope read may see", e.Caveat)
+		out.Message = fmt.Sprintf("caveat %s fails for a reason that only callers with the read scope may see", e.Caveat)
 	}
 	return out
 }
@@ -196,7 +196,7 @@ func limitError(e *graph.LimitError) *Error {
 	case graph.LimitDepth:
 		out.Fix = "look for a long chain of tuples behind this object, or start all nodes with a higher --max-depth"
 	case graph.LimitNodes:
-		out.Fix = "use a smaller depth or a higher limit of nodes"
+		out.Fix = "use a smaller depth or a higher node limit"
 	case graph.LimitContextual:
 		out.Field = "contextual_tuples"
 		out.Fix = fmt.Sprintf("send at most %d", e.Max)
@@ -246,7 +246,7 @@ func contextError(err error) *Error {
 	case errors.Is(err, work.ErrExpensive):
 		return errExpensive
 	case errors.Is(err, context.DeadlineExceeded):
-		return &Error{Reason: apierr.DeadlineExceeded, Message: "the deadline passed before the request was finished",
+		return &Error{Reason: apierr.DeadlineExceeded, Message: "the deadline was exceeded before the request finished",
 			Fix: "use a longer deadline", Err: err}
 	case errors.Is(err, context.Canceled):
 		return &Error{Reason: apierr.Canceled, Message: "the client canceled the request", Err: err}
@@ -274,12 +274,12 @@ func nodeError(err error) *Error {
 		return &Error{Reason: apierr.NoDatabase, Message: "the database is not available at the moment", Fix: "try again later", Err: err}
 	case is(commitlog.ErrNoCluster):
 		return &Error{Reason: apierr.NoLeader, Message: "this edge cannot reach its cluster, so it cannot catch up to the requested revision",
-			Fix: "try again later, or use the consistency any", Err: err}
+			Fix: "try again later, or use the consistency mode any", Err: err}
 	case is(commitlog.ErrNotCopied):
 		return AskCluster("an edge answers only queries about the tuples that it copies")
 	case is(commitlog.ErrDamaged):
 		return &Error{Reason: apierr.TenantDamaged, Message: "the stored data of this tenant cannot be read",
-			Fix: "ask the operator, who finds the cause in the node's log", Err: err}
+			Fix: "ask the operator to check the node's log", Err: err}
 	case is(commitlog.ErrNoRoom):
 		return &Error{Reason: apierr.Overloaded, Message: "this node does not have enough memory to load the tenant right now, because other requests are using it",
 			Fix: "try again later", Retry: time.Second, Err: err}
@@ -295,7 +295,7 @@ func nodeError(err error) *Error {
 			Fix: "send fewer or smaller tuples at a time", Err: err}
 	case is(commitlog.ErrDiskFull):
 		return &Error{Reason: apierr.DiskFull, Message: "the write was rejected because a node's disk is almost full",
-			Fix: "free space on the disk of the data directory", Err: err}
+			Fix: "free up space on the data directory's disk", Err: err}
 	case is(commitlog.ErrStoreFull):
 		e := &Error{Reason: apierr.StoreFull, Message: "the cluster's memory is almost full", Fix: "delete data, or raise --memory-limit", Err: err}
 		if full, ok := errors.AsType[*commitlog.StoreFullError](err); ok {
@@ -328,7 +328,7 @@ func (tn *Tenant) viewError(err error) *Error {
 		return e
 	case errors.Is(err, store.ErrHorizon):
 		return &Error{Reason: apierr.TokenTooOld, Message: "the token's revision is no longer readable",
-			Fix: "read with a newer token or another consistency", Err: err}
+			Fix: "read with a newer token or another consistency mode", Err: err}
 	}
 	return internal(err)
 }

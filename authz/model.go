@@ -141,7 +141,7 @@ func (s *Store) importModel(ctx context.Context, by Caller, m Model, assertions 
 		case !exists || !bytes.Equal(old.Original, m.Original):
 			return &Error{Reason: apierr.ModelConflict, Field: "model.id", Value: m.ID,
 				Message: fmt.Sprintf("the store already has another model with the ID %s or a later one", m.ID),
-				Fix:     "delete the store and import it again; write no models here until the import has ended"}
+				Fix:     "delete the store and import it again; write no models here until the import has finished"}
 		}
 		c.setAssertions(m.ID, assertions)
 		return nil

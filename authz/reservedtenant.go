@@ -329,7 +329,7 @@ func (rt *ReservedTenant) Commit(ctx context.Context, by Caller, w ReservedWrite
 			return "", nodeError(err)
 		}
 		e := outcomeError(out, &c)
-		conflict := &Error{Reason: apierr.RequirementFailed, Message: e.Message, Err: out.Err(), Fix: "read again and retry the decision"}
+		conflict := &Error{Reason: apierr.RequirementFailed, Message: e.Message, Err: out.Err(), Fix: "reread the data, and retry if the write still applies"}
 		if i := out.Index - implicit; i >= 0 && (out.Code == store.CodePrecondition || out.Code == store.CodeHorizon) {
 			conflict.Metadata = map[string]string{"index": fmt.Sprint(i)}
 		}

@@ -82,9 +82,9 @@ func (l *openLog) adviseOnDeletion(c store.Command, err error) error {
 	advised := *full
 	switch effect, _ := l.effectOf(bare); {
 	case effect == admission.Restricts:
-		advised.Fix = "this deletion will pass if it names only stored tuples and has no metadata or large preconditions, so send it again that way"
+		advised.Fix = "this deletion will pass if it names only stored tuples and has no metadata or large preconditions, so retry it that way"
 	case len(bare.Records) < len(c.Records):
-		advised.Fix = "this deletion will pass without its metadata, so send it again without metadata"
+		advised.Fix = "this deletion will pass without its metadata, so retry it without metadata"
 	}
 	return &advised
 }

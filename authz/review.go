@@ -349,13 +349,13 @@ func (ev *Evaluator) review(ctx context.Context, tn *Tenant, r ReviewRequest, q 
 // it only says so in r.Authors.
 func (r *Review) FindAuthors(ctx context.Context) error {
 	if !RightsOf(ctx).May(ScopeAudit) {
-		r.Authors = "left out, because they need the scope audit"
+		r.Authors = "omitted, because they require the audit scope"
 		return nil
 	}
 	ev := r.evaluator
 	records, since, err := r.tenant.log.findWritten(ctx, ev.view, ev.task, r.Tuples)
 	if hasReason(err, apierr.NoAuditTrail) || hasReason(err, apierr.AuditIncomplete) {
-		r.Authors = "left out, because this node has no complete audit trail"
+		r.Authors = "omitted, because this node has no complete audit trail"
 		return nil
 	}
 	if err != nil {

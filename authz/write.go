@@ -491,7 +491,7 @@ func outcomeError(o store.Outcome, c *store.Command) *Error {
 		e.Reason = apierr.PreconditionFailed
 		e.Field = fmt.Sprintf("preconditions[%d]", o.Index)
 		e.Message = fmt.Sprintf("precondition %d failed: %s", o.Index, o.Detail)
-		e.Fix = "read again and retry the decision"
+		e.Fix = "reread the data, and retry if the write still applies"
 	case store.CodeFactsChanged:
 		// Clients do not see this error, because writeAuthorized retries.
 		e.Reason = apierr.Conflict

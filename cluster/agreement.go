@@ -70,7 +70,7 @@ func (vf *verifier) judgeIndex(damage error, t tally) {
 		vf.fail(fmt.Errorf("%w; check the memory of the machine, and start the node again, which rebuilds its indexes", damage))
 		return
 	}
-	vf.alarms.Raise(commitlog.AlarmNoAgreement, fmt.Sprintf("The node's check of its indexes has failed: %s. No majority of the voters has passed the same "+
+	vf.alarms.Raise(commitlog.AlarmNoAgreement, fmt.Sprintf("The node's index check failed: %s. No majority of the voters has passed the same "+
 		"check, so the node continues, but it may give wrong answers. Restart one node at a time, and run \"pemba cluster status --hash\".", problemText(damage)))
 }
 
@@ -90,7 +90,7 @@ func (vf *verifier) judgeHash(own StateHash, t tally) (isConfirmed bool) {
 			own.Revision, own, agreed))
 	default:
 		vf.alarms.Raise(commitlog.AlarmNoAgreement, fmt.Sprintf(
-			"At revision %d, the state differed from that of %s, and no majority of the %d voters had the same state. Some node gives wrong answers. "+
+			"At revision %d, the state differed from that of %s, and no majority of the %d voters had the same state. At least one node returns wrong results. "+
 				"Start the voters that are down, and run \"pemba cluster status --hash\".", own.Revision, others, t.voters))
 	}
 	return false

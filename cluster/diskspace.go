@@ -117,7 +117,7 @@ func (h *health) updateDiskAlarms() {
 		"changes that revoke access. Delete other files, or enlarge the disk.", h.cfg.MinFreeDisk>>20))
 	free, size, err := h.disk.Free()
 	h.alarms.Set(commitlog.AlarmDiskLow, !isFull && err == nil && free < min(lowDiskBytes, size/2),
-		fmt.Sprintf("The disk of the data directory has only %d MiB free. Delete other files, or enlarge the disk.", free>>20))
+		fmt.Sprintf("The data directory's disk has only %d MiB free. Delete other files, or enlarge the disk.", free>>20))
 }
 
 // electionLatency returns how long a synced write takes on the slowest disk that this node needs to win an election.

@@ -34,7 +34,7 @@ func (hk *housekeeper) compact() {
 			if hk.isStopping() {
 				return // the snapshot was abandoned because the node stops
 			}
-			hk.alarms.Raise(commitlog.AlarmSnapshotFailed, fmt.Sprintf("The node cannot shorten its log, so its disk fills up (%v).", err))
+			hk.alarms.Raise(commitlog.AlarmSnapshotFailed, fmt.Sprintf("The node cannot compact its log, so its disk is filling up (%v).", err))
 			if !wait.Sleep(hk.ctx, snapshotRetryInterval) {
 				return
 			}

@@ -98,7 +98,7 @@ func (h *health) describeSlowness(speed *diskSpeed) string {
 	}
 	switch {
 	case t.Waiting >= h.cfg.hangingWrite():
-		return fmt.Sprintf("A write to the disk has not ended after %v.", t.Waiting.Round(time.Millisecond))
+		return fmt.Sprintf("A disk write has not completed after %v.", t.Waiting.Round(time.Millisecond))
 	case time.Since(speed.fastAt) >= slowTimeouts*h.cfg.HeartbeatTimeout:
 		return fmt.Sprintf("Synced writes to the disk take about %v each.", t.Typical.Round(time.Millisecond))
 	}

@@ -35,9 +35,9 @@ func (n NodeStatus) Problems(isStale bool) []Problem {
 	}
 	switch {
 	case n.Problem != "" && n.Voter:
-		add(ProblemVoterMissing, "The voter does not answer. Start it or replace it before another one fails.")
+		add(ProblemVoterMissing, "The voter is not responding. Start it or replace it before another one fails.")
 	case n.Problem != "":
-		add(ProblemNodeMissing, "The node does not answer.")
+		add(ProblemNodeMissing, "The node is not responding.")
 	case !n.Ready && isExplained:
 		// The alarm says why.
 	case !n.Ready:
@@ -55,7 +55,7 @@ func (n NodeStatus) Problems(isStale bool) []Problem {
 		add(ProblemLagging, "The node has not been up to date for %v.", n.LastContact.Round(time.Second))
 	case n.State == "Candidate":
 		// A node stays ready after it has lost contact with the leader.
-		add(ProblemLagging, "The node follows no leader.")
+		add(ProblemLagging, "The node is not following a leader.")
 	}
 	return list
 }

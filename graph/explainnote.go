@@ -15,7 +15,7 @@ import (
 
 // Notes for steps that are not explained.
 const (
-	noteReadLimit = "omitted: the limit of reads is reached"
+	noteReadLimit = "omitted: the read limit was reached"
 	noteFull      = "omitted: the explanation is too long"
 	noteShown     = "explained above"
 	noteCycle     = "a cycle: this is already being evaluated above and adds nothing here"

@@ -152,7 +152,7 @@ func (s *Step) caveatLines() []string {
 	args, _ := tuple.DecodeContext([]byte(c.Context))
 	stored, _ := tuple.DecodeContext([]byte(s.Tuple.Context))
 	for _, name := range slices.Sorted(maps.Keys(args)) {
-		from := "question"
+		from := "request"
 		if _, ok := stored[name]; ok {
 			from = "tuple"
 		}

@@ -95,7 +95,7 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 // resolveScopes returns the requested scopes, or the default ones if there are none. It refuses scopes that
 // the catalogue does not have.
 func (c *change) resolveScopes(scopes []string) ([]string, error) {
-	const fix = `"pemba iam catalogue scopes" lists all scopes`
+	const fix = `"pemba iam catalog scopes" lists all scopes`
 	if len(scopes) > maxScopes {
 		return nil, invalid("scopes", "", fmt.Sprintf("there are %d scopes; the limit is %d", len(scopes), maxScopes), "use fewer")
 	}

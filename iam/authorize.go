@@ -216,7 +216,7 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 
 func unknownKind(kind string) *Error {
 	return &Error{Reason: apierr.UnknownKind, Field: "type", Value: kind,
-		Message: fmt.Sprintf("unknown resource kind %q", kind), Fix: "use one from \"pemba iam catalogue kinds\""}
+		Message: fmt.Sprintf("unknown resource kind %q", kind), Fix: "use one from \"pemba iam catalog kinds\""}
 }
 
 // checkHierarchy returns an error unless the elements after path[i] are its stored

@@ -95,7 +95,7 @@ func (s *Service) AddRegistrar(ctx context.Context, call *Call, r Registrar) (*O
 		}
 		if !slices.ContainsFunc(known.Kinds(), func(k *catalogue.Kind) bool { return serviceOf(k.ID) == r.Service }) {
 			return nil, invalid("service", r.Service, "this service has no resource kinds",
-				`use the part of a kind before the dot; "pemba iam catalogue kinds" lists all kinds`)
+				`use the part of a kind before the dot; "pemba iam catalog kinds" lists all kinds`)
 		}
 		var a Account
 		if found, err := c.load(accountKey(r.AccountID), &a); err != nil || !found {

@@ -114,7 +114,7 @@ func (c *change) setAccount(use catalogue.AccountUse, r Resource, path []Resourc
 		return invalid(field, "", fmt.Sprintf("a %s needs a service account", r.Kind), "name a service account in the same folder")
 	case next != "" && use == catalogue.NoAccount:
 		return invalid(field, next, fmt.Sprintf("a %s does not accept this account", r.Kind),
-			`omit it; "pemba iam catalogue kinds" shows which accounts a kind takes`)
+			`omit it; "pemba iam catalog kinds" shows which accounts a kind takes`)
 	case next == old:
 		return nil
 	}

@@ -101,7 +101,7 @@ func (s *Service) kindAt(v *authz.ReservedView, field, id string) (*catalogue.Ki
 	}
 	kind, ok := c.Kind(id)
 	if !ok {
-		return nil, invalid(field, id, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
+		return nil, invalid(field, id, "unknown resource kind", "\"pemba iam catalog kinds\" lists all kinds")
 	}
 	return kind, nil
 }

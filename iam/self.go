@@ -95,7 +95,7 @@ func (s *Service) CallerPermissions(ctx context.Context, call *Call, resource Re
 		return nil, "", err
 	}
 	if _, ok := c.Kind(resource.Kind); !ok {
-		return nil, "", invalid("resource", resource.Kind, "unknown resource kind", "\"pemba iam catalogue kinds\" lists all kinds")
+		return nil, "", invalid("resource", resource.Kind, "unknown resource kind", "\"pemba iam catalog kinds\" lists all kinds")
 	}
 	path, err := pathOf(l.current, resource)
 	if err != nil {

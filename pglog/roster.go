@@ -158,7 +158,7 @@ func (n *Node) checkStandby(ctx context.Context) error {
 	// Every role sees what its own sessions wait for.
 	err := n.db.query(ctx, n.db.other, scanEach(nil, &isWaiting), `SELECT EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep')`)
 	if isWaiting && !n.HasLeader() {
-		n.alarms.Raise(commitlog.AlarmNoStandby, "The database's commits wait for a synchronous standby, so writes and reads at latest fail. "+
+		n.alarms.Raise(commitlog.AlarmNoStandby, "Database commits are waiting for a synchronous standby, so writes and reads at latest fail. "+
 			"Bring a standby back. If the server is a primary that has been replaced, stop it.")
 	}
 	return err

@@ -236,7 +236,7 @@ func TestStandby_AlarmNamesALostOrUnconfiguredOne(t *testing.T) {
 	}
 	want("")
 	g.Detach(t)
-	want("commits wait for a synchronous standby")
+	want("commits are waiting for a synchronous standby")
 	g.Primary.Set(t, "synchronous_standby_names", "")
 	want("no longer has a synchronous standby")
 	g.Attach(t)

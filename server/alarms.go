@@ -61,8 +61,8 @@ func (s *Server) updateAlarms(node backend) {
 		}
 		alarms.Set(cause, len(found) > 0, fmt.Sprintf(format, strings.Join(found, ", and ")))
 	}
-	set(commitlog.AlarmReloadFailed, broken, "The node cannot load %s, and would not start again. Its log says why.")
-	set(commitlog.AlarmCredentialExpires, expiring, "Replace what expires: %s.")
+	set(commitlog.AlarmReloadFailed, broken, "The node cannot load %s, and would fail to restart. See its log.")
+	set(commitlog.AlarmCredentialExpires, expiring, "Replace these expiring credentials: %s.")
 	set(commitlog.AlarmCertificateOverdue, overdue, "New connections fail, or soon will: %s. Renew the certificates now.")
 	set(commitlog.AlarmAuditShort, short, "The audit trail has reached --audit-size: %s. The node's log names the tenant that writes most.")
 	node.updateAlarms()

@@ -55,7 +55,7 @@ func (j *judge) ownProblems(own commitlog.NodeStatus, isServing bool) []commitlo
 	list := own.Problems(!isServing)
 	isCatchingUp := func(p commitlog.Problem) bool { return p.Cause == commitlog.ProblemCatchingUp }
 	if i, err := slices.IndexFunc(list, isCatchingUp), j.node.JoinError(); i >= 0 && err != nil {
-		list[i].Detail = fmt.Sprintf("The node waits for its cluster: %v.", err)
+		list[i].Detail = fmt.Sprintf("The node is waiting for its cluster: %v.", err)
 	}
 	return append(list, j.node.problems()...)
 }
@@ -117,7 +117,7 @@ func (j *judge) backupProblems() (list []commitlog.Problem) {
 	state := backup.ParseState(j.node.BackupRecord())
 	if state.IsFailing() {
 		list = append(list, commitlog.NewProblem(commitlog.ProblemBackupFailed, "",
-			"The last scheduled backup has failed. The log of the node that tried says why."))
+			"The last scheduled backup has failed. See the log of the node that ran it."))
 	}
 	since, format := state.Time, "The newest backup is %v old."
 	if state.Archive == "" {
@@ -137,7 +137,7 @@ func (j *judge) tenantProblems(ctx context.Context) (list []commitlog.Problem) {
 		list = append(list, p)
 	}
 	if fullest := j.node.Stats().Fullest; fullest.Share > largeTenant && authz.RightsOf(ctx).Reaches(fullest.Tenant) {
-		add(commitlog.ProblemLargeTenant, fullest.Tenant, "The tenant %q has reached %.0f %% of the limit of tuple versions.", fullest.Tenant, 100*fullest.Share)
+		add(commitlog.ProblemLargeTenant, fullest.Tenant, "The tenant %q has reached %.0f %% of the tuple version limit.", fullest.Tenant, 100*fullest.Share)
 	}
 	for _, s := range j.service.OldestSyncs(ctx) {
 		switch {

@@ -33,7 +33,7 @@ func namedProfile(name string) ([]byte, error) {
 func cpuProfile(ctx context.Context, d time.Duration) ([]byte, error) {
 	var profile bytes.Buffer
 	if err := pprof.StartCPUProfile(&profile); err != nil {
-		return nil, &authz.Error{Reason: apierr.Overloaded, Message: "another CPU profile is running", Fix: "try again when it has ended", Err: err}
+		return nil, &authz.Error{Reason: apierr.Overloaded, Message: "another CPU profile is running", Fix: "retry when it has finished", Err: err}
 	}
 	defer work.Suspend(ctx).Resume(ctx)
 	wait.Sleep(ctx, d)

@@ -125,7 +125,7 @@ type counterexample struct {
 	Question question `json:"question"`
 }
 
-// A question describes a check, so that the playground can link to it on the console's Ask page.
+// A question describes a check, so that the playground can link to it on the console's Check page.
 type question struct {
 	Subject    string `json:"subject"`
 	Permission string `json:"permission"`

@@ -288,8 +288,8 @@ func TestDeleteMatching_WithALimitIsNotRepeated(t *testing.T) {
 		streamScript{end: errGone},
 		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 3, Token: "t3"}}})
 	for _, want := range []string{
-		"pemba: 2 tuples were deleted, and possibly more, before this error; rerun the command to continue: no server answers at ",
-		"pemba: 0 tuples were deleted, and possibly more, before this error; rerun the command to continue: no server answers at ",
+		"pemba: 2 tuples were deleted, and possibly more, before this error; rerun the command to continue: no server is reachable at ",
+		"pemba: 0 tuples were deleted, and possibly more, before this error; rerun the command to continue: no server is reachable at ",
 		"deleted 3 tuples and reached --limit; there may be more\n",
 	} {
 		if _, _, stderr := pemba("", "tuple", "delete", "--filter", "doc", "--all", "--limit", "3", "--addr", addr); !strings.HasPrefix(stderr, want) {
@@ -342,7 +342,7 @@ func TestWatch_GivesUpWhenItCannotBegin(t *testing.T) {
 		l := virtualnet.Listen(t)
 		l.Close()
 		code, out, stderr := pemba("", "tuple", "watch", "--from", "t", "--addr", l.Addr().String())
-		if code != cli.ExitError || out != "" || !strings.HasPrefix(stderr, "pemba: no server answers at ") || strings.Contains(stderr, "resume") {
+		if code != cli.ExitError || out != "" || !strings.HasPrefix(stderr, "pemba: no server is reachable at ") || strings.Contains(stderr, "resume") {
 			t.Errorf("status %d, %s%s", code, out, stderr)
 		}
 	})

@@ -91,7 +91,7 @@ func TestStrict_RefusesIgnoredInput(t *testing.T) {
 		"config check --open --tls-client-ca a --tls-cert b --tls-key c": "use only one of them",
 		"key create a --out --may=check":                                 "the value is missing",
 		"iam folder update a --labels a=1 --labels b=2,a=3":              `the key "a" is repeated`,
-		"iam catalogue kinds --iam-token a --iam-login-file b":           "--iam-login-file has no effect",
+		"iam catalog kinds --iam-token a --iam-login-file b":             "--iam-login-file has no effect",
 		"audit --data-dir a --key b":                                     "--key has no effect with --data-dir",
 		"schema diff a b --tenant c":                                     "--tenant has no effect with two files",
 		"check - view user:ann":                                          "takes 1 argument, got 3",

@@ -176,7 +176,7 @@ func (r *Result) Summary() string {
 // warning returns the summary of an incomplete result.
 func (r *Result) warning() string {
 	parts := []string{"warning: not all effects are known"}
-	for i, verb := range []string{"it gives ", "it takes away ", "it may change "} {
+	for i, verb := range []string{"it grants ", "it revokes ", "it may change "} {
 		if names := r.names(func(p *Permission) bool { return len(p.categories()[i].Sample) > 0 }); names != "" {
 			parts = append(parts, verb+names)
 		}

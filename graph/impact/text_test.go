@@ -35,7 +35,7 @@ no change for the stored tuples: policy#share
 	if diff := cmp.Diff(want, r.String()); diff != "" {
 		t.Errorf("text (-want +got):\n%s", diff)
 	}
-	if got, want := r.Summary(), "warning: not all effects are known; it gives policy#view; it takes away policy#edit; it may change policy#view"; got != want {
+	if got, want := r.Summary(), "warning: not all effects are known; it grants policy#view; it revokes policy#edit; it may change policy#view"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }

@@ -277,7 +277,7 @@ func TestExplain_LimitsChangeNoOutcome(t *testing.T) {
 				failed++
 			}
 			x.each(func(s *graph.Step) {
-				if strings.HasPrefix(s.Note, "omitted: the limit of reads") {
+				if strings.HasPrefix(s.Note, "omitted: the read limit") {
 					cut++
 				}
 			})

@@ -19,7 +19,7 @@ const maxUnknown = 2
 //
 //	no: user:emma cannot view page:salaries
 //	  reached by    user:emma -member-> workspace:acme -reader-> page:salaries
-//	  cancelled by  page:salaries#restricted@user:*
+//	  canceled by   page:salaries#restricted@user:*
 //	to allow it
 //	  delete page:salaries#restricted@user:*    38 more users could view it
 func (r *Reason) String() string {
@@ -125,9 +125,9 @@ func (t *text) access(label string, a *Access) {
 	}
 	for _, p := range a.Excluded {
 		if len(p) == 1 {
-			t.labelled("cancelled by", p[0].Tuple.Key().String())
+			t.labelled("canceled by", p[0].Tuple.Key().String())
 		} else {
-			t.labelled("cancelled by", p.String())
+			t.labelled("canceled by", p.String())
 		}
 	}
 	t.missing("missing", a.Missing)

@@ -29,10 +29,10 @@ const (
 // Errors name the line and say how to fix it. The caller must not change source afterwards.
 func Parse(source []byte) (*Catalogue, error) {
 	if len(source) > maxSource {
-		return nil, fmt.Errorf("catalogue: %d bytes, the limit is %d", len(source), maxSource)
+		return nil, fmt.Errorf("catalog: %d bytes, the limit is %d", len(source), maxSource)
 	}
 	if !utf8.Valid(source) {
-		return nil, fmt.Errorf("catalogue: the text is not UTF-8")
+		return nil, fmt.Errorf("catalog: the text is not UTF-8")
 	}
 	rows, err := splitSections(source)
 	if err != nil {

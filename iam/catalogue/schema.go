@@ -99,7 +99,7 @@ func newBase(c *Catalogue) (*base, error) {
 			b.classOf[i] = classFor(holders)
 		}
 		if size > maxBase {
-			return nil, fmt.Errorf("catalogue: more than %d bytes of schema: too many roles and permissions that are shared in too many ways", maxBase)
+			return nil, fmt.Errorf("catalog: more than %d bytes of schema: too many roles and permissions that are shared in too many ways", maxBase)
 		}
 	}
 	for n, holders := range b.classes {

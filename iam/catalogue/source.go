@@ -36,7 +36,7 @@ func (r row) errorf(format string, args ...any) error {
 	if r.entry != "" {
 		return &ServiceError{r.entry, fmt.Sprintf(format, args...)}
 	}
-	return fmt.Errorf("catalogue, line %d: %s", r.line, fmt.Sprintf(format, args...))
+	return fmt.Errorf("catalog, line %d: %s", r.line, fmt.Sprintf(format, args...))
 }
 
 // splitSections returns the rows of each section. It skips empty lines and lines that begin with '#'.
@@ -78,7 +78,7 @@ func splitSections(source []byte) (map[string][]row, error) {
 	}
 	for _, name := range []string{"grants", "kinds", "roles", "verbs"} {
 		if rows[name] == nil {
-			return nil, fmt.Errorf("catalogue: the section [%s] is missing", name)
+			return nil, fmt.Errorf("catalog: the section [%s] is missing", name)
 		}
 	}
 	return rows, nil

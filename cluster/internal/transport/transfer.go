@@ -134,7 +134,7 @@ func (t *Transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 }
 
 // ErrStuck is wrapped by the error of Barrier if this leader can never accept writes. Only a restart helps.
-var ErrStuck = errors.New("this leader cannot write because a transfer of leadership has not ended")
+var ErrStuck = errors.New("this leader cannot write because a leadership transfer has not finished")
 
 // Barrier commits an empty entry in term, and waits until it has been applied. It returns the time at which it
 // requested that entry. Raft refuses the entry while a transfer from an earlier term is still ending, so Barrier retries.

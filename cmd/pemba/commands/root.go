@@ -42,7 +42,7 @@ colors pipes and files, such as CI logs. NO_COLOR=1 and --json always turn color
 	root.SetUsageFunc(env.PrintUsage)
 	root.Version = cli.VersionText()
 	root.SetVersionTemplate("pemba {{.Version}}\n")
-	cli.AddGroup(root, "Ask:",
+	cli.AddGroup(root, "Queries:",
 		querycmd.NewCheckCommand(env),
 		querycmd.NewWhyCommand(env),
 		querycmd.NewListCommand(env),

@@ -103,7 +103,7 @@ inCompany("a review has no authors without the scope audit, and a reader cannot 
   await expect(page.getByRole("button", { name: "Review" })).toBeVisible();
   await expect(page.getByRole("button", { name: "Offboard" })).toBeHidden();
   await page.getByRole("button", { name: "Review" }).click();
-  await expect(page.getByText("Authors: left out, because they need the scope audit.")).toBeVisible();
+  await expect(page.getByText("Authors: omitted, because they require the audit scope.")).toBeVisible();
   expect(await downloaded(page, "Download CSV")).not.toContain("admin,");
 });
 

@@ -54,11 +54,11 @@ func transportText(e *RemoteError) string {
 	case code == codes.Unavailable && !e.usesTLS && strings.Contains(text, "reading server preface"):
 		return fmt.Sprintf("%s does not accept plaintext (%s); use --tls or --tls-ca if it requires TLS", e.Addr, LastClause(text))
 	case code == codes.Unavailable:
-		return fmt.Sprintf("no server answers at %s (%s); start one with \"pemba serve\" or set --addr", e.Addr, LastClause(text))
+		return fmt.Sprintf("no server is reachable at %s (%s); start one with \"pemba serve\" or set --addr", e.Addr, LastClause(text))
 	case code == codes.DeadlineExceeded:
-		return fmt.Sprintf("no answer from %s before the timeout; increase --timeout, or see with \"pemba cluster status\" whether the cluster is healthy", e.Addr)
+		return fmt.Sprintf("no answer from %s before the timeout; increase --timeout, or check the cluster's health with \"pemba cluster status\"", e.Addr)
 	case code == codes.Unimplemented && strings.HasPrefix(text, "unknown service "):
-		return fmt.Sprintf("%s is not a node of pemba, or has an earlier version without this command; set --addr to an upgraded node", e.Addr)
+		return fmt.Sprintf("%s is not a pemba node, or has an earlier version without this command; set --addr to an upgraded node", e.Addr)
 	case code == codes.Unimplemented && strings.HasPrefix(text, "unknown method "):
 		return fmt.Sprintf("%s has a version of pemba without this command; use the address of a node that has been upgraded", e.Addr)
 	case code == codes.Internal && strings.Contains(text, "header list size"):

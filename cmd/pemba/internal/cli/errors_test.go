@@ -38,7 +38,7 @@ func TestFormatError_OfACommandThatTheServerDoesNotKnow(t *testing.T) {
 	for text, want := range map[string]string{
 		"unknown method Backup for service pemba.v1.ClusterService": "n1:50051 has a version of pemba without this command; " +
 			"use the address of a node that has been upgraded",
-		"unknown service pemba.v1.PermissionService": "n1:50051 is not a node of pemba, or has an earlier version without this command; " +
+		"unknown service pemba.v1.PermissionService": "n1:50051 is not a pemba node, or has an earlier version without this command; " +
 			"set --addr to an upgraded node",
 		proxy: proxy,
 	} {

@@ -7,7 +7,7 @@ import (
 
 var (
 	// pathLabel matches the start of the lines on which an explanation shows a path. Other lines may quote what a user wrote.
-	pathLabel = regexp.MustCompile(`^ +(reached|(granted|reached|also|and|cancelled) by)  `)
+	pathLabel = regexp.MustCompile(`^ +(reached|(granted|reached|also|and|canceled) by)  `)
 	// pathStep matches a relation on a path, such as "-member->", with the spaces around it.
 	pathStep = regexp.MustCompile(` -[^ :]+-> `)
 )

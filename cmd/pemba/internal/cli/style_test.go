@@ -30,7 +30,7 @@ func TestForcedColor_ChangesNothingElseInData(t *testing.T) {
 }
 
 func TestStylePaths_StylesOnlyTheStepsOfPaths(t *testing.T) {
-	const explanation = "  cancelled by  user:-a-> -member-> group:b -can-view-> doc:c\n  written       because a -fake-> b\n"
+	const explanation = "  canceled by   user:-a-> -member-> group:b -can-view-> doc:c\n  written       because a -fake-> b\n"
 	text := StylePaths(explanation)
 	got := slices.DeleteFunc(slices.Clone(text), func(s span) bool { return s.style == Plain })
 	if want := "-member->-can-view->"; got.String() != want || text.String() != explanation {

@@ -16,10 +16,10 @@ import (
 
 func newCatalogueCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("kinds|scopes").optional()}, &cobra.Command{
-		Use: "catalogue", Short: "Print the resource kinds, the API key scopes, or the whole catalog",
+		Use: "catalog", Short: "Print the resource kinds, the API key scopes, or the whole catalog",
 		Long: `Print the catalog of all resource kinds, permissions, roles and API key scopes, or only list
 the kinds or the scopes. To add your own service to it, use "pemba iam apply".`,
-		Example: "  pemba iam catalogue kinds\n  pemba iam catalogue | grep compute.instances",
+		Example: "  pemba iam catalog kinds\n  pemba iam catalog | grep compute.instances",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		switch part := optionalArg(args); part {
 		case "kinds":

@@ -31,7 +31,7 @@ After that, commands authenticate with a service account key file (--iam-key-fil
 $PEMBA_IAM_KEY_FILE), with an IAM token (--iam-token or $PEMBA_IAM_TOKEN), or as the
 person who has signed in with "pemba iam login".
 
-A resource is written KIND/ID, for example compute.instance/web-1. "pemba iam catalogue
+A resource is written KIND/ID, for example compute.instance/web-1. "pemba iam catalog
 kinds" lists the kinds. A subject is written TYPE:ID. The IAM's own resources, subjects
 and custom roles also have names, which you can use instead of their IDs:
 

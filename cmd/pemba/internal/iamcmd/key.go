@@ -159,7 +159,7 @@ func newKeyCreateCommand(env *cli.Env) *cobra.Command {
 	f.StringVar(&o.out, "out", "", "new `FILE` for the key")
 	f.Var(&o.bits, "bits", "key size: 2048 or 4096")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: authorizedKey}, "out", "bits")
-	f.StringSliceVar(&o.scopes, "scopes", nil, "`SCOPES` that limit what the key can be used for; \"pemba iam catalogue scopes\" lists them")
+	f.StringSliceVar(&o.scopes, "scopes", nil, "`SCOPES` that limit what the key can be used for; \"pemba iam catalog scopes\" lists them")
 	o.addExpiry(cmd)
 	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: apiKey}, "scopes", "expires-at")
 	f.StringVar(&o.session, "session", "pemba", "`NAME` of the session, which services can log")

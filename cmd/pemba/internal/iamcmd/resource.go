@@ -45,7 +45,7 @@ inherits the access bindings of its parents. Only registrars of the service that
 kind may do this ("pemba iam admin registrar add"), and operators, the owners of the first
 organization. --account is the service account that the resource runs as: the caller must
 have permission to use it, and it cannot be deleted while the resource uses it.
-"pemba iam catalogue kinds" shows which accounts a kind takes.`,
+"pemba iam catalog kinds" shows which accounts a kind takes.`,
 		Example: "  pemba iam resource register compute.instanceGroup/web --in folder/acme/shop/production --account ci",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])

@@ -45,7 +45,7 @@ var reservedChanges = map[string]map[string]string{
 	},
 	"_iam": {
 		"founded":                "initialized the IAM",
-		"catalogue":              "changed the role catalogue",
+		"catalogue":              "changed the role catalog",
 		"master":                 "changed the master key",
 		"signing":                "changed the token signing keys",
 		"data-key":               "changed the encryption key for access keys",

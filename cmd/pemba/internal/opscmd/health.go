@@ -94,10 +94,10 @@ func getHealth(ctx context.Context, url string) (text string, ok bool) {
 	client := &http.Client{Transport: &http.Transport{}}
 	reply, err := client.Do(request)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Sprintf("no answer from %s in time; the node hangs, or a firewall drops the connection", request.URL.Host), false
+		return fmt.Sprintf("no answer from %s in time; the node is hung, or a firewall is dropping the connection", request.URL.Host), false
 	}
 	if err != nil {
-		return fmt.Sprintf("no answer from %s (%v); the node does not run, or it has another --admin-addr", request.URL.Host, system.RootCause(err)), false
+		return fmt.Sprintf("no answer from %s (%v); the node is not running, or it uses a different --admin-addr", request.URL.Host, system.RootCause(err)), false
 	}
 	defer reply.Body.Close()
 	// An error is ignored, because the status code is enough for the result.

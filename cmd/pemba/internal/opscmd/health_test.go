@@ -18,7 +18,7 @@ func TestHealth_OfANodeThatHangs(t *testing.T) {
 	defer listener.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	if text, ok := getHealth(ctx, "http://"+listener.Addr().String()+"/readyz"); ok || !strings.Contains(text, "the node hangs") {
+	if text, ok := getHealth(ctx, "http://"+listener.Addr().String()+"/readyz"); ok || !strings.Contains(text, "the node is hung") {
 		t.Errorf("%v %q", ok, text)
 	}
 }
