@@ -20,9 +20,9 @@ const (
 	Changed
 )
 
-// String returns "missing", "surplus" or "changed".
+// String returns "missing", "extra" or "changed".
 func (k Kind) String() string {
-	return [...]string{Missing: "missing", Surplus: "surplus", Changed: "changed"}[k]
+	return [...]string{Missing: "missing", Surplus: "extra", Changed: "changed"}[k]
 }
 
 // A Difference is a tuple in which pemba differs from the source.
@@ -48,9 +48,9 @@ type Difference struct {
 // String describes the difference in one line.
 func (d Difference) String() string {
 	if d.Kind == Changed {
-		return fmt.Sprintf("%s  %s to %s", d.Kind, d.Stored, d.Tuple)
+		return fmt.Sprintf("%-7s  %s to %s", d.Kind, d.Stored, d.Tuple)
 	}
-	return fmt.Sprintf("%s  %s", d.Kind, d.Tuple)
+	return fmt.Sprintf("%-7s  %s", d.Kind, d.Tuple)
 }
 
 // updatesOf returns the updates that repair the differences.

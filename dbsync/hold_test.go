@@ -33,8 +33,8 @@ func TestHold_AllowsOnlyRevocations(t *testing.T) {
 	}
 	const widerBan = "changed  doc:changed#banned@user:u[limit] to doc:changed#banned@user:u"
 	wantLines(t, "without grants", c.writable(holdGrants),
-		"surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u", widerBan, "missing  doc:new#banned@user:u")
-	wantLines(t, "no room for bans", c.writable(holdWrites), "surplus  doc:old#viewer@user:u", "surplus  doc:unmarked#viewer@user:u")
+		"extra    doc:old#viewer@user:u", "extra    doc:unmarked#viewer@user:u", widerBan, "missing  doc:new#banned@user:u")
+	wantLines(t, "no room for bans", c.writable(holdWrites), "extra    doc:old#viewer@user:u", "extra    doc:unmarked#viewer@user:u")
 
 	banned, member := parseShape(t, "doc#banned@user"), parseShape(t, "team#member@user")
 	want := map[tuple.Shape]postgres.Keys{

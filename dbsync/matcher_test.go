@@ -40,7 +40,7 @@ func TestMatcher_FindsTheDifferences(t *testing.T) {
 		"equal, with a repeated row": {rows: []postgres.Row{ann("", "", 0), ann("", "", 0)}, stored: []string{plain}},
 		"missing and surplus": {
 			rows: []postgres.Row{ann("", "", 0)}, stored: []string{"doc:0#viewer@user:bob"},
-			want: []string{"surplus  doc:0#viewer@user:bob", "missing  " + plain},
+			want: []string{"extra    doc:0#viewer@user:bob", "missing  " + plain},
 		},
 		"other shapes":            {stored: []string{"doc:a#viewer@user:*", "doc:a#viewer@team:x#member"}},
 		"an empty context":        {rows: []postgres.Row{ann("", "{}", 0)}, stored: []string{plain}},
@@ -52,13 +52,13 @@ func TestMatcher_FindsTheDifferences(t *testing.T) {
 		"microseconds": {
 			rows: []postgres.Row{ann("", "", in(time.Hour+time.Microsecond))}, stored: []string{plain + "[expiration:2030-01-01T01:00:00.000001Z]"},
 		},
-		"an expired row":                      {rows: []postgres.Row{ann("", "", in(-time.Hour))}, stored: []string{plain}, want: []string{"surplus  " + plain}},
-		"a row that has just expired":         {rows: []postgres.Row{ann("", "", in(0))}, stored: []string{plain}, want: []string{"surplus  " + plain}},
+		"an expired row":                      {rows: []postgres.Row{ann("", "", in(-time.Hour))}, stored: []string{plain}, want: []string{"extra    " + plain}},
+		"a row that has just expired":         {rows: []postgres.Row{ann("", "", in(0))}, stored: []string{plain}, want: []string{"extra    " + plain}},
 		"an expired row beside a live one":    {rows: []postgres.Row{ann("", "", 1), ann("", "", 0), ann("", "", in(0))}, stored: []string{plain}},
 		"an expired row with a bad ID":        {rows: []postgres.Row{{Object: "a b", Subject: "ann", Expires: 1}}},
 		"a row that expires during the reads": {rows: []postgres.Row{ann("", "", in(time.Millisecond))}},
 		"an expired tuple without a row": {
-			stored: []string{plain + "[expiration:2029-12-31T23:00:00Z]"}, want: []string{"surplus  " + plain + "[expiration:2029-12-31T23:00:00Z]"},
+			stored: []string{plain + "[expiration:2029-12-31T23:00:00Z]"}, want: []string{"extra    " + plain + "[expiration:2029-12-31T23:00:00Z]"},
 		},
 		"a tuple that expires by a slow clock": {rows: []postgres.Row{ann("", "", in(-time.Hour))}, stored: []string{plain + "[expiration:2029-12-31T23:00:00Z]"}},
 	} {
@@ -100,7 +100,7 @@ func TestMatcher_SkipsABadRowUnlessItMayTakeAccessAway(t *testing.T) {
 	}
 	for _, rows := range [][]postgres.Row{{wrongContext}, {limited, expiring}} {
 		differences, _ := match(t, "doc#viewer@user", rows, "doc:a#viewer@user:ann")
-		wantLines(t, "the old grant", differences, "surplus  doc:a#viewer@user:ann")
+		wantLines(t, "the old grant", differences, "extra    doc:a#viewer@user:ann")
 		differences, _ = match(t, "doc#banned@user", rows, "doc:a#banned@user:ann")
 		wantLines(t, "the old ban", differences)
 	}

@@ -254,7 +254,7 @@ func TestCompare_ReadsEachSelectedTupleOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantLines(t, "differences", comparison.Differences, "surplus  doc:1500#viewer@user:bob", "surplus  doc:b#viewer@user:ann")
+	wantLines(t, "differences", comparison.Differences, "extra    doc:1500#viewer@user:bob", "extra    doc:b#viewer@user:ann")
 }
 
 func TestCompareList_FailsWithItsList(t *testing.T) {

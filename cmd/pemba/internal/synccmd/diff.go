@@ -27,7 +27,7 @@ func newDiffCommand(env *cli.Env) *cobra.Command {
 		Use:   "diff [FILE]",
 		Short: "Compare the tuples with a database",
 		Long: `Run the queries in FILE at one snapshot of the database, and print the tuples that are missing
-from pemba, surplus or changed. Nothing is written. The exit code is 1 if there are differences,
+from pemba, extra or changed. Nothing is written. The exit code is 1 if there are differences,
 or rows that cannot be converted to tuples.
 
 ` + sourceHelp,
@@ -145,7 +145,7 @@ func printComparison(ctx context.Context, stdio *cli.IO, comparison *dbsync.Comp
 	for _, row := range comparison.BadRows {
 		cli.Println(stdio.Err, cli.Bad.Text("bad row:"), " ", row)
 	}
-	summary := fmt.Sprintf("%d missing, %d surplus, %d changed", counts[dbsync.Missing], counts[dbsync.Surplus], counts[dbsync.Changed])
+	summary := fmt.Sprintf("%d missing, %d extra, %d changed", counts[dbsync.Missing], counts[dbsync.Surplus], counts[dbsync.Changed])
 	if n := len(comparison.BadRows); n > 0 {
 		summary += fmt.Sprintf("; bad rows: %d", n)
 	}
