@@ -150,7 +150,7 @@ func (w metricWriter) limits(g *guard.Server, others []*work.Budget) {
 		w.gauge("pemba_limit_used", "Budget usage by all owners in a pool.", float64(u.Used), "limit", u.Limit, "pool", u.Pool)
 		w.gauge("pemba_limit_max", "The size of a budget; each owner gets a share of it.", float64(u.Max), "limit", u.Limit, "pool", u.Pool)
 		if u.Pool == guard.ClientPool {
-			w.gauge("pemba_limit_largest_holding", "Budget usage by the largest owner.", float64(u.Most), "limit", u.Limit, "owner", u.Largest.String())
+			w.gauge("pemba_limit_largest_holding", "Usage by a budget's top consumer.", float64(u.Most), "limit", u.Limit, "owner", u.Largest.String())
 		}
 	}
 	for reason, n := range g.Refusals() {
@@ -192,7 +192,7 @@ func (w metricWriter) replicas(n int, lag time.Duration) {
 }
 
 func (w metricWriter) foreignTokens(refused, latest uint64) {
-	const name, help = "pemba_foreign_tokens_total", "At-least requests whose token is from a lost write, another cluster or SpiceDB, by result."
+	const name, help = "pemba_foreign_tokens_total", "at_least requests whose token is from a lost write, another cluster or SpiceDB, by result."
 	w.counter(name, help, refused, "result", "error")
 	w.counter(name, help, latest, "result", "latest")
 }

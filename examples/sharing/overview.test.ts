@@ -30,7 +30,7 @@ test("check, write if allowed, filter and explain", async () => {
   const { text, values } = filter.sql("postgresql");
   assert.match(`${text} ${values}`, /folder_id.*designs/);
 
-  // Explain: user:ben -member-> group:eng -viewer-> folder:designs -folder-> document:plan
+  // Explain: lists paths like user:ben -member-> group:eng -viewer-> folder:designs -folder-> document:plan
   const { reason } = await pemba.explain({ object: plan, permission: "view", subject: ben });
   assert.match(reason, /user:ben -member-> group:eng -viewer-> folder:designs -folder-> document:plan/);
 });

@@ -40,7 +40,7 @@ func TestOverview_Runs(t *testing.T) {
 		t.Errorf("got %s, %v and the error %v, want a condition on the folder", where, args, err)
 	}
 
-	// Explain: user:ben -member-> group:eng -viewer-> folder:designs -folder-> document:plan
+	// Explain: lists paths like user:ben -member-> group:eng -viewer-> folder:designs -folder-> document:plan
 	canView := client.CheckRequest{Object: plan, Permission: "view", Subject: ben}
 	why, err := pemba.Explain(ctx, client.ExplainRequest{Check: canView})
 	if err != nil || !strings.Contains(why.Text, "user:ben -member-> group:eng -viewer-> folder:designs -folder-> document:plan") {

@@ -31,6 +31,6 @@ def test_check_write_filter_and_explain(client: Client) -> None:
     where, params = row_filter.sql("postgresql")
     assert "folder_id" in where and "designs" in str(params)
 
-    # Explain: user:ben -member-> group:eng -viewer-> folder:designs -folder-> document:plan
+    # Explain: lists paths like user:ben -member-> group:eng -viewer-> folder:designs -folder-> document:plan
     reason = client.explain(Check(plan, "view", ben)).reason
     assert "user:ben -member-> group:eng -viewer-> folder:designs -folder-> document:plan" in reason
