@@ -53,8 +53,8 @@ type OrderedUpdate struct {
 	// RelationMayReplace reports whether other updates of the same relation may do so.
 	RelationMayReplace bool
 
-	// IsSingle reports whether the relation is single. If an object gets another tuple in it, and the deletion of the
-	// old one is not in step 0 with the new tuple in a later step, both belong into one write.
+	// IsSingle reports whether the relation holds at most one tuple per object. Replace that tuple in one write,
+	// unless the deletion is in step 0 and the addition is in a later step.
 	IsSingle bool
 }
 
