@@ -33,6 +33,7 @@ test("the home page fits a phone", async ({ page }) => {
   await page.setViewportSize({ width: 360, height: 740 });
   await open(page, "/");
   expect(await page.evaluate(() => document.documentElement.scrollWidth)).toBe(360);
+  expect(await page.locator(".comparison table").evaluate((table) => table.scrollWidth - table.clientWidth)).toBe(0);
 });
 
 test("search finds the right page among the first three results", async ({ page }) => {
@@ -55,7 +56,7 @@ test("search finds the right page among the first three results", async ({ page 
   const search = async (term) => {
     await input.fill(term);
     await page.clock.fastForward(1000);
-    return results.evaluateAll((links) => links.slice(0, 3).map((link) => link.pathname.slice(1).replace(".html", "")));
+    return results.evaluateAll((links) => links.slice(0, 3).map((link) => link.pathname.slice(1).replace(".html", "") || "index"));
   };
   const misses = [];
   for (const { term, pages } of cases) {
