@@ -1172,8 +1172,9 @@ type OrderedUpdate struct {
 	// Other updates of this relation may replace a caveat, context or expiration. Pass them to
 	// OrderUpdates too.
 	RelationMayReplace bool `protobuf:"varint,3,opt,name=relation_may_replace,json=relationMayReplace,proto3" json:"relation_may_replace,omitempty"`
-	// The relation is single. If an object gets another tuple in it, and the deletion of the old one
-	// is not in step 0 with the new tuple in a later step, both must go in the same write.
+	// The relation is single: it holds at most one tuple per object. To replace that tuple, delete the
+	// old one and add the new one in the same write. Separate writes are safe only if the deletion is
+	// in step 0 and the addition is in a later step.
 	Single        bool `protobuf:"varint,4,opt,name=single,proto3" json:"single,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
