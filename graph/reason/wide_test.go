@@ -108,7 +108,7 @@ definition folder {
 	relation banned: user
 	permission view = (viewer + parent->view) - banned
 }`, strings.Fields(tuples))
-	if r := tn.why(t, "folder:top#view@user:ann"); !r.IsPartial || !strings.Contains(r.String(), "by  folder:0.0.0#banned@user:ann") {
+	if r := tn.why(t, "folder:top#view@user:ann"); !r.IsPartial || !strings.Contains(r.String(), "canceled by   folder:0.0.0#banned@user:ann") {
 		t.Errorf("got\n%swant a partial explanation that names the ban", r)
 	}
 }
