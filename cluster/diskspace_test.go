@@ -299,7 +299,13 @@ func TestDiskSpace_FullDisksElectALeaderAndServeReads(t *testing.T) {
 			}
 			free[leader].Store(20 << 20)
 			l.kill(others[0])
-			l.restartAllAfter(t, func() {}, leader)
+			cfg := l.nodes[leader].cfg
+			l.kill(leader)
+			// As on a real disk, replication begins before the new leader has stored the first entry of its term.
+			var slow slowDisk
+			slow.set(time.Millisecond)
+			cfg.Disk.Log = slowDiskLog{cfg.Disk.Log, &slow}
+			l.start(t, cfg)
 			l.awaitReady(t, leader, others[1])
 			for _, id := range []string{leader, others[1]} {
 				n := l.running(id)

@@ -19,10 +19,7 @@ type pipeline struct {
 	responses chan raft.AppendFuture
 	closed    chan struct{}
 	once      sync.Once
-
-	// isCommitted reports whether this node leads in term and has committed the entry at index.
-	isCommitted func(index, term uint64) bool
-	followers   *Followers
+	transport *Transport
 
 	// sending is the lock that guards next. It is a channel of capacity 1, and is held while a request
 	// is sent, which may block.
@@ -32,10 +29,10 @@ type pipeline struct {
 	next raft.AppendEntriesRequest
 }
 
-func newPipeline(inner raft.AppendPipeline, id raft.ServerID, isCommitted func(index, term uint64) bool, followers *Followers) *pipeline {
+func newPipeline(inner raft.AppendPipeline, id raft.ServerID, t *Transport) *pipeline {
 	p := &pipeline{
 		AppendPipeline: inner, id: id, responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
-		isCommitted: isCommitted, followers: followers, sending: make(chan struct{}, 1),
+		transport: t, sending: make(chan struct{}, 1),
 	}
 	go p.forwardResponses()
 	return p
@@ -44,6 +41,9 @@ func newPipeline(inner raft.AppendPipeline, id raft.ServerID, isCommitted func(i
 // AppendEntries implements raft.AppendPipeline. If the other voters have committed the entries
 // since Raft built the request, it raises the request's commit index before sending it.
 func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if p.transport.isPastTerm(args.Term) {
+		return nil, raft.ErrNotLeader
+	}
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
 	p.next = *args
@@ -62,7 +62,7 @@ func (p *pipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.App
 // committed and the follower has not been told. It reports whether it did, in which case the caller
 // must send the new index. The caller must hold the lock p.sending.
 func (p *pipeline) advance() bool {
-	if p.next.LeaderCommitIndex >= p.next.PrevLogEntry || !p.isCommitted(p.next.PrevLogEntry, p.next.Term) {
+	if p.next.LeaderCommitIndex >= p.next.PrevLogEntry || !p.transport.hasCommitted(p.next.PrevLogEntry, p.next.Term) {
 		return false
 	}
 	p.next.LeaderCommitIndex = p.next.PrevLogEntry
@@ -119,7 +119,7 @@ func (p *pipeline) forwardResponses() {
 				f = rejectedFuture{f}
 			}
 			if f.Response().Success {
-				p.followers.noteStored(p.id, f.Request().Term, lastPosition(f.Request()))
+				p.transport.Followers.noteStored(p.id, f.Request().Term, lastPosition(f.Request()))
 			}
 			select {
 			case p.responses <- f:

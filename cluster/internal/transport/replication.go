@@ -21,6 +21,10 @@ const maxAppendBytes = 4 << 20
 // (see awaitFollower).
 func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	<-t.started
+	if t.isPastTerm(args.Term) {
+		*resp = raft.AppendEntriesResponse{Term: t.raft.CurrentTerm()}
+		return nil
+	}
 	var err error
 	for part := range splitAppend(*args) {
 		*resp = raft.AppendEntriesResponse{}
@@ -29,7 +33,10 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 			break
 		}
 	}
-	if isDiskFullRefusal(err) {
+	// A new leader begins to replicate before it has stored the no-op entry of its term. A retry will end with that
+	// entry, so it may pass even if the follower's disk stays full; see requireRoomFor.
+	lacksNoop := lastPosition(args).Term < args.Term && len(args.Entries) < t.conf.MaxAppendEntries
+	if isDiskFullRefusal(err) && !lacksNoop {
 		t.awaitRoom(id, target, args.Term, 0)
 	}
 	if err != nil && !isHeartbeat(args) {
@@ -37,6 +44,11 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 	}
 	return err
 }
+
+// isPastTerm reports whether this node has moved on from term, so that it must not send a request of that term.
+// Raft's replication goroutines outlive their leadership, and would pass on the next leader's entries under the old
+// term. Raft raises its term before it accepts such entries, so it is enough to check once the request is built.
+func (t *Transport) isPastTerm(term uint64) bool { return term < t.raft.CurrentTerm() }
 
 // splitAppend splits r into consecutive requests that respect maxAppendBytes. It always yields at
 // least one request.
@@ -116,6 +128,10 @@ func (t *Transport) InstallSnapshot(
 	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
 	<-t.started
+	if t.isPastTerm(args.Term) {
+		*resp = raft.InstallSnapshotResponse{Term: t.raft.CurrentTerm()}
+		return nil
+	}
 	args.Peers = SnapshotSum(args)
 	done := t.Followers.sendSnapshot(id, args.LastLogIndex)
 	err := t.Transport.InstallSnapshot(id, t.Addresses.Current(id, target), args, resp, data)
@@ -143,7 +159,7 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 	if err != nil {
 		return nil, err
 	}
-	p := newPipeline(inner, id, t.hasCommitted, &t.Followers)
+	p := newPipeline(inner, id, t)
 	go t.sendCommits(p)
 	return p, nil
 }

@@ -108,3 +108,37 @@ func TestTransport_SplitsLargeRequests(t *testing.T) {
 		}
 	}
 }
+
+// A follower in term 7 that stored data of term 8 would find its log corrupt at the next start.
+func TestTransport_SendsNothingForAnEarlierTerm(t *testing.T) {
+	_, wire := raft.NewInmemTransport("a")
+	_, follower := raft.NewInmemTransport("b")
+	wire.Connect("b", follower)
+	tr := open(t, func(o *Options) {
+		o.Inner = wire
+		if err := o.Disk.Stable.SetUint64([]byte("CurrentTerm"), 8); err != nil {
+			t.Fatal(err)
+		}
+	})
+	request := &raft.AppendEntriesRequest{Term: 7, Entries: []*raft.Log{{Index: 1, Term: 8}}}
+	var appended raft.AppendEntriesResponse
+	if err := tr.AppendEntries("b", "b", request, &appended); err != nil || appended.Success || appended.Term != 8 {
+		t.Errorf("entries: got %+v and %v, want a rejection with term 8", appended, err)
+	}
+	var installed raft.InstallSnapshotResponse
+	err := tr.InstallSnapshot("b", "b", &raft.InstallSnapshotRequest{Term: 7, LastLogTerm: 8}, &installed, nil)
+	if err != nil || installed.Success || installed.Term != 8 {
+		t.Errorf("snapshot: got %+v and %v, want a rejection with term 8", installed, err)
+	}
+	p, err := tr.AppendEntriesPipeline("b", "b")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	if _, err := p.AppendEntries(request, new(raft.AppendEntriesResponse)); err == nil {
+		t.Error("pipeline: got no error, want one")
+	}
+	if n := len(follower.Consumer()); n > 0 {
+		t.Errorf("the follower got %d requests, want none", n)
+	}
+}
