@@ -105,17 +105,19 @@ func TestAddressBook_VoteIsForTheNodeNotTheAddress(t *testing.T) {
 func TestAddressBook_AnswersOfOthersDoNotCount(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
-		n, other := l.nodes["n1"], raft.ServerAddress(l.nodes["n2"].addr())
-		l.leaderOf(t, ids...)
-		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n1"), Addr: []byte(n.addr())}
-		if err := n.transport.RequestVote("n3", other, &raft.RequestVoteRequest{RPCHeader: header}, new(raft.RequestVoteResponse)); err == nil {
-			t.Error("n2 votes for n3")
+		leader := l.leaderOf(t, ids...)
+		n, others := l.nodes[leader], followers(leader, ids)
+		id, wrongAddr := raft.ServerID(others[0]), raft.ServerAddress(l.nodes[others[1]].addr())
+		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader), Addr: []byte(n.addr())}
+		if err := n.transport.RequestVote(id, wrongAddr, &raft.RequestVoteRequest{RPCHeader: header}, new(raft.RequestVoteResponse)); err == nil {
+			t.Error("one follower votes for the other")
 		}
-		if err := n.transport.RequestPreVote("n3", other, &raft.RequestPreVoteRequest{RPCHeader: header}, new(raft.RequestPreVoteResponse)); err == nil {
-			t.Error("n2 votes for n3 before the election")
+		if err := n.transport.RequestPreVote(id, wrongAddr, &raft.RequestPreVoteRequest{RPCHeader: header}, new(raft.RequestPreVoteResponse)); err == nil {
+			t.Error("one follower votes for the other before the election")
 		}
-		if err := n.transport.AppendEntries("n3", other, &raft.AppendEntriesRequest{RPCHeader: header}, new(raft.AppendEntriesResponse)); err == nil {
-			t.Error("n2 takes entries for n3")
+		heartbeat := &raft.AppendEntriesRequest{RPCHeader: header, Term: n.raft.CurrentTerm()}
+		if err := n.transport.AppendEntries(id, wrongAddr, heartbeat, new(raft.AppendEntriesResponse)); err == nil {
+			t.Error("one follower takes entries for the other")
 		}
 	})
 }
