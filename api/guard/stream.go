@@ -139,8 +139,9 @@ func (c *call) abort(err *authz.Error) { c.abortAfter(abortGrace, err) }
 
 // abortAfter works like abort, and gives the handler the time grace to return by itself.
 func (c *call) abortAfter(grace time.Duration, err *authz.Error) {
-	// UNAVAILABLE would tell the client that nothing was written, but part of an upload may have been.
-	if c.method.isUpload && err.Code() == apierr.CodeUnavailable {
+	// UNAVAILABLE would tell the client that nothing was written, but part of an upload or a deletion may have been.
+	mayHaveWritten := c.method.isUpload || c.method.IsStream && c.method.Kind == KindWrite
+	if mayHaveWritten && err.Code() == apierr.CodeUnavailable {
 		err = &authz.Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown, because " + err.Message}
 	}
 	if !c.aborted.CompareAndSwap(nil, err) {

@@ -35,7 +35,7 @@ var (
 		// OrderUpdates writes nothing, but its requests are as large as those of Write.
 		"OrderUpdates": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"},
 		// Deletions hold a view, as reads do, but must not compete with lists for slots.
-		"DeleteMatching": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant", Interruptible: true},
+		"DeleteMatching": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"},
 		"DeleteObject":   {Kind: guard.KindWrite, Scopes: authz.ScopeRead | authz.ScopeWrite, Tenant: "tenant"},
 	}
 

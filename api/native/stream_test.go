@@ -18,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func streamRequest(t testing.TB, id uint64, question string, at *pembav1.Consistency) *pembav1.StreamCheckRequest {
@@ -151,6 +152,29 @@ func TestStreamCheck_SlowReaderBlocksOnlyItsOwnStream(t *testing.T) {
 	if n := <-sent; n == 1_000_000 {
 		t.Error("a client that reads nothing could send without end")
 	}
+}
+
+// Clients retry after SHUTTING_DOWN, so that must never be the answer to a deletion that may still take effect.
+func TestShutdown_LetsADeletionFinish(t *testing.T) {
+	f, s := openServer(t)
+	harness.Must(f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}))
+	deletion := harness.Must(f.conn.NewStream(deadline(t), &grpc.StreamDesc{ServerStreams: true}, pembav1.TupleService_DeleteMatching_FullMethodName))
+	watch := harness.Must(f.tuples.Watch(deadline(t), &pembav1.WatchRequest{}))
+	harness.Must(watch.Recv())
+	stopped := make(chan error)
+	go func() { stopped <- s.Shutdown(deadline(t)) }()
+	// The watch ends when the shutdown begins.
+	for err := error(nil); err == nil; {
+		_, err = watch.Recv()
+	}
+	err := deletion.SendMsg(&pembav1.DeleteMatchingRequest{Filter: &pembav1.TupleFilter{Type: "doc", Id: "a"}})
+	for err == nil {
+		err = deletion.RecvMsg(new(pembav1.DeleteMatchingResponse))
+	}
+	if !errors.Is(err, io.EOF) {
+		t.Errorf("got %v, want a complete deletion", err)
+	}
+	harness.NoError(t, <-stopped)
 }
 
 func TestShutdown_EndsLongStreams(t *testing.T) {
