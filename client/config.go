@@ -83,7 +83,7 @@ type Config struct {
 	InOrder bool
 
 	// FailFast ends a call as soon as it has failed once on every server. By default, a call tries
-	// them again until its timeout, and waits while the caller is over its rate limit. A stream that has
+	// them again until its timeout, and waits while the caller is over its rate limit. A read that has
 	// delivered a message is always resumed.
 	FailFast bool
 

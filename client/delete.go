@@ -7,7 +7,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 
 	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -25,8 +24,7 @@ type DeleteRequest struct {
 	// such a filter is refused, because an ID that is empty by mistake would match every ID.
 	All bool
 
-	// Limit is the maximum number of tuples to delete. If it is 0, there is no limit. A deletion
-	// with a limit is not repeated after a server has received it.
+	// Limit is the maximum number of tuples to delete. If it is 0, there is no limit.
 	Limit uint64
 
 	// IdleTimeout limits the wait for the next write of the deletion. The default is 20 seconds.
@@ -39,7 +37,7 @@ type DeleteRequest struct {
 
 // A Deletion is the result of DeleteMatching.
 type Deletion struct {
-	// Deleted is the number of deleted tuples. After an error or a failover, there may be more.
+	// Deleted is the number of deleted tuples. After an error, there may be more.
 	Deleted uint64
 
 	// Complete reports whether no matching tuple is left. It is false if Limit was reached.
@@ -62,8 +60,8 @@ type Deletion struct {
 // 10,000 tuples atomically, and more in several writes, grants before bans. Matching tuples that are
 // written during the call may be deleted, too.
 //
-// The error is an *Error, and the Deletion then describes the writes that were acknowledged. Their
-// tuples stay deleted. Repeat the call to delete the rest.
+// A deletion has no request ID, so the Client never retries one that a server may have begun. It returns an *Error with
+// ReasonUnknownOutcome instead, and the Deletion describes the writes that were acknowledged. Call it again to delete the rest.
 //
 // DeleteMatching also deletes bans. To remove a user or an object safely, use [Client.Offboard] or [Client.DeleteObject].
 func (c *Client) DeleteMatching(ctx context.Context, r DeleteRequest) (Deletion, error) {
@@ -72,11 +70,13 @@ func (c *Client) DeleteMatching(ctx context.Context, r DeleteRequest) (Deletion,
 	// The server limits the tuples of one call, so a large deletion takes several calls.
 	for {
 		err := d.run(ctx)
-		if err != nil || d.result.Complete || r.Limit > 0 {
+		switch {
+		case err != nil && d.result.Deleted > 0 && reasonOf(err) != ReasonUnknownOutcome:
+			return d.result, unknownDeletion(err)
+		case err != nil || d.result.Complete || r.Limit > 0:
 			return d.result, err
-		}
-		if d.result.Deleted == d.deletedBefore {
-			return d.result, &Error{Code: codes.Internal, Message: "the server ended the deletion before it was complete"}
+		case d.result.Deleted == d.deletedBefore:
+			return d.result, deletionEndedEarly()
 		}
 	}
 }
@@ -86,45 +86,49 @@ type deleter struct {
 	client  *Client
 	request DeleteRequest
 	result  Deletion
-	// streams counts the streams that have been opened.
-	streams int
 
 	// deletedBefore is the number of tuples that the streams before the current one have deleted.
 	deletedBefore uint64
 }
 
-// run makes one call of the deletion, with failover.
+// run makes one call of the deletion.
 func (d *deleter) run(ctx context.Context) error {
-	c, r := d.client, d.request
-	timeout := cmp.Or(r.IdleTimeout, watchIdleTimeout)
-	policy := c.policy(failover.Policy{Timeout: timeout})
-	call := c.pool.NewCall(c.firstServer(), policy)
-	var sentTo *peer.Peer
-	stream := &failover.Stream[pb.DeleteMatchingResponse]{IdleTimeout: timeout, Handle: d.handle}
+	r := d.request
+	d.deletedBefore = d.result.Deleted
+	stream := &failover.Stream[pb.DeleteMatchingResponse]{IdleTimeout: cmp.Or(r.IdleTimeout, watchIdleTimeout), Handle: d.handle}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteMatchingResponse], error) {
-		d.streams++
-		d.deletedBefore = d.result.Deleted
-		sentTo = new(peer.Peer)
 		request := &pb.DeleteMatchingRequest{Tenant: r.Tenant, Filter: filterMessage(r.Filter), Limit: r.Limit, All: r.All}
-		return pb.NewTupleServiceClient(conn).DeleteMatching(ctx, request, grpc.Peer(sentTo))
+		return pb.NewTupleServiceClient(conn).DeleteMatching(ctx, request)
 	}
-	stream.OnError = func(_ *failover.Server, _ error, received bool) {
-		// An interrupted call may have deleted more than it reported, so a second one could exceed
-		// the limit.
-		if r.Limit > 0 && (received || sentTo.Addr != nil) {
-			call.Stop()
-		}
+	return runDeletion(ctx, d.client, r.Tenant, stream)
+}
+
+// runDeletion receives the messages of a stream that deletes tuples. It tries another server only if the previous one has
+// certainly not begun the deletion. The error is an *Error.
+func runDeletion[R any](ctx context.Context, c *Client, tenant string, stream *failover.Stream[R]) error {
+	stream.IsChange = true
+	call := c.pool.NewCall(c.firstServer(), c.policy(failover.Policy{Timeout: stream.IdleTimeout}))
+	s, err := stream.Run(c.headers.forTenant(ctx, tenant), &call)
+	err = c.callError(ctx, s, err)
+	if err != nil && stream.MayHaveApplied {
+		return unknownDeletion(err)
 	}
-	s, err := stream.Run(c.headers.forTenant(ctx, r.Tenant), &call)
-	return c.callError(ctx, s, err)
+	return err
+}
+
+func unknownDeletion(err error) *Error {
+	return unknownOutcome(err, "deletion", "retry the deletion to delete the rest")
+}
+
+func deletionEndedEarly() *Error {
+	return unknownDeletion(&Error{Code: codes.Internal, Message: "the server ended the deletion before it was complete"})
 }
 
 func (d *deleter) handle(m *pb.DeleteMatchingResponse) error {
 	result := &d.result
 	result.Deleted = d.deletedBefore + m.GetDeleted()
 	result.Complete = m.GetComplete()
-	// An interrupted stream may have deleted some of the tuples.
-	result.Atomic = m.GetAtomic() && d.streams == 1
+	result.Atomic = m.GetAtomic() && d.deletedBefore == 0
 	result.StartToken = cmp.Or(result.StartToken, m.GetStartToken())
 	if len(result.UnsafeRelations) == 0 {
 		result.UnsafeRelations = m.GetUnsafeRelations()

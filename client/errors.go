@@ -42,8 +42,8 @@ type Error struct {
 	// Token is the consistency token from which to resume a watch that the server has ended.
 	Token string
 
-	// MayHaveApplied reports that an attempt of a call through RetryingConn has reached a server, and may have
-	// taken effect although the call failed. The methods of Client report that with ReasonUnknownOutcome.
+	// MayHaveApplied reports that the call may have taken effect although it failed. It accompanies ReasonUnknownOutcome, and
+	// also the later errors of a call that RetryingConn has retried.
 	MayHaveApplied bool
 
 	// Cause is the gRPC error of the attempt that ended the call, with the details of its status.

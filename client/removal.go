@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -44,7 +43,7 @@ type OffboardRequest struct {
 
 // A Removal is the result of DeleteObject, and part of the result of Offboard.
 type Removal struct {
-	// Deleted lists the deleted tuples. After a failover, it lacks those that an interrupted attempt has deleted.
+	// Deleted lists the deleted tuples.
 	Deleted []tuple.Tuple
 
 	// Kept lists the tuples that remain. Whatever reuses the ID inherits them.
@@ -146,29 +145,23 @@ func (r *Removal) add(deleted []*pb.Tuple, kept []*pb.KeptTuple, token string) {
 	r.Token = token
 }
 
-// receiveRemoval runs a removal with failover, and returns the messages of the successful attempt. The last one has a token.
+// receiveRemoval runs a removal, and returns its messages. The last one has a token.
 func receiveRemoval[R any](ctx context.Context, c *Client, tenant string, timeout time.Duration,
 	open func(context.Context, *grpc.ClientConn) (grpc.ServerStreamingClient[R], error), tokenOf func(*R) string,
 ) ([]*R, error) {
 	var parts []*R
 	var token string
-	stream := &failover.Stream[R]{IdleTimeout: cmp.Or(timeout, removalTimeout)}
-	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
-		parts, token = nil, ""
-		return open(ctx, conn)
-	}
+	stream := &failover.Stream[R]{IdleTimeout: cmp.Or(timeout, removalTimeout), Open: open}
 	stream.Handle = func(part *R) error {
 		parts = append(parts, part)
 		token = tokenOf(part)
 		return nil
 	}
-	call := c.pool.NewCall(c.firstServer(), c.policy(failover.Policy{Timeout: stream.IdleTimeout}))
-	s, err := stream.Run(c.headers.forTenant(ctx, tenant), &call)
-	if err != nil {
-		return nil, c.callError(ctx, s, err)
+	if err := runDeletion(ctx, c, tenant, stream); err != nil {
+		return nil, err
 	}
 	if token == "" {
-		return nil, &Error{Code: codes.Internal, Message: "the server ended the deletion before it was complete"}
+		return nil, deletionEndedEarly()
 	}
 	c.recordWrite(tenant, token)
 	return parts, nil

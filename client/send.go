@@ -35,8 +35,22 @@ type unaryCall struct {
 	mayHaveApplied bool
 }
 
-// issueTokenMethod signs an IAM token. An unused second token is harmless.
-const issueTokenMethod = "/yandex.cloud.iam.v1.IamTokenService/Create"
+// issuingMethods sign a credential and store nothing. An unused second credential is harmless.
+var issuingMethods = []string{
+	"/yandex.cloud.iam.v1.IamTokenService/Create",
+	"/yandex.cloud.iam.v1.IamTokenService/CreateForServiceAccount",
+	"/yandex.cloud.iam.v1.awscompatibility.TemporaryAccessKeyService/CreateEphemeral",
+}
+
+// resumingMethods are the steps of restores, migrations and syncs. They have no request ID, but they name the operation that
+// they belong to, and a delayed attempt cannot overwrite what another client has written.
+var resumingMethods = []string{
+	pb.TenantService_BeginRestore_FullMethodName,
+	pb.TenantService_FinishRestore_FullMethodName,
+	pb.TenantService_WriteMigration_FullMethodName,
+	pb.SyncService_RegisterSync_FullMethodName,
+	pb.SyncService_ReportSync_FullMethodName,
+}
 
 // mayOverlap reports whether two attempts may be open at once: the request changes nothing, or the servers deduplicate it.
 func (u *unaryCall) mayOverlap(ctx context.Context) bool {
@@ -45,7 +59,16 @@ func (u *unaryCall) mayOverlap(ctx context.Context) bool {
 	}
 	md, _ := metadata.FromOutgoingContext(ctx)
 	isIAM := strings.HasPrefix(u.method, "/pemba.iam.") || strings.HasPrefix(u.method, "/yandex.cloud.")
-	return failover.IsReadOnly(u.method) || u.method == issueTokenMethod || isIAM && len(md.Get("idempotency-key")) > 0
+	return failover.IsReadOnly(u.method) || slices.Contains(issuingMethods, u.method) || isIAM && len(md.Get("idempotency-key")) > 0
+}
+
+// mayRetry reports whether the request may be sent again after an attempt that may have taken effect. Any other change must not
+// be: its retry could succeed while the first attempt is still on its way, and that attempt would then undo later changes.
+func (u *unaryCall) mayRetry(ctx context.Context) bool {
+	if part, ok := u.request.(*pb.ImportStoreRequest); ok {
+		return part.GetRestoring()
+	}
+	return u.mayOverlap(ctx) || slices.Contains(resumingMethods, u.method)
 }
 
 // send tries the servers until one of them answers or the time is up. The error is an *Error.
@@ -69,6 +92,9 @@ func (c *Client) send(ctx context.Context, u *unaryCall, options ...grpc.CallOpt
 		if policy.FailFast && failover.Reason(err) == apierr.UnknownOutcome {
 			// The server has answered, so do not repeat the request on another one.
 			call.Stop()
+		}
+		if err != nil && u.mayHaveApplied && !u.mayRetry(ctx) {
+			call.StopAfterFailure(ctx, s, err)
 		}
 		return s, err
 	})
@@ -129,15 +155,19 @@ func (c *Client) query(ctx context.Context, method string, request, reply any) e
 	return c.send(ctx, &unaryCall{method: method, request: request, reply: reply}, staticMethod...)
 }
 
-// change sends a modifying request that has no request ID. Once an attempt may have taken effect, a
-// later attempt's error proves nothing, so change reports every such error as an unknown outcome.
+// change sends a modifying request that has no request ID. Once an attempt may have taken effect, it reports every error as
+// an unknown outcome.
 func (c *Client) change(ctx context.Context, method string, request, reply any) error {
 	call := &unaryCall{method: method, request: request, reply: reply}
 	err := c.send(ctx, call, staticMethod...)
 	if err != nil && call.mayHaveApplied {
-		return unknownOutcome(err, "change", "read the current state, or retry the change")
+		return unknownChange(err)
 	}
 	return err
+}
+
+func unknownChange(err error) *Error {
+	return unknownOutcome(err, "change", "read the current state before you retry the change")
 }
 
 // unknownOutcome returns the error of an operation that may have taken effect although its last
@@ -145,26 +175,30 @@ func (c *Client) change(ctx context.Context, method string, request, reply any) 
 func unknownOutcome(err error, operation, fix string) *Error {
 	last := errorOf("", err)
 	return &Error{
-		Code: codes.Unknown, Reason: ReasonUnknownOutcome, Addr: last.Addr, Fix: fix, Cause: last.Cause,
+		Code: codes.Unknown, Reason: ReasonUnknownOutcome, Addr: last.Addr, Fix: fix, Cause: last.Cause, MayHaveApplied: true,
 		Message: "the outcome of the " + operation + " is unknown; the last attempt failed: " + last.Message,
 	}
 }
 
-// RetryingConn returns a connection for generated stubs, for methods that this package lacks. Its
-// unary calls fail over, wait while the caller is over its rate limit, and return an *Error. A call
-// may reach several servers, so use it only for methods that are safe to repeat. Those of
-// PermissionService ask Config.Edge first. Streams behave as with Conn. Slow reads, and writes with a
-// request ID, are hedged unless the call has the option grpc.Header, grpc.Trailer or grpc.Peer.
+// RetryingConn returns a connection for generated stubs, for methods that this package lacks. Its unary calls fail over, wait
+// while the caller is over its rate limit, and return an *Error. A change without a request ID or an idempotency key is not retried
+// once it may have taken effect, and fails with ReasonUnknownOutcome instead. Calls of PermissionService ask Config.Edge first.
+// Streams behave as with Conn. Slow reads, and writes with a request ID, are hedged unless the call has the option grpc.Header,
+// grpc.Trailer or grpc.Peer.
 func (c *Client) RetryingConn() grpc.ClientConnInterface { return retryingConn{anyServer{c}} }
 
 type retryingConn struct{ anyServer }
 
 func (r retryingConn) Invoke(ctx context.Context, method string, args, reply any, options ...grpc.CallOption) error {
 	call := &unaryCall{method: method, request: args, reply: reply}
-	if err := r.client.send(ctx, call, options...); err != nil {
-		e := errorOf("", err)
-		e.MayHaveApplied = call.mayHaveApplied
-		return e
+	err := r.client.send(ctx, call, options...)
+	if err == nil {
+		return nil
 	}
-	return nil
+	if call.mayHaveApplied && !call.mayRetry(ctx) {
+		return unknownChange(err)
+	}
+	e := errorOf("", err)
+	e.MayHaveApplied = call.mayHaveApplied
+	return e
 }

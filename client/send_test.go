@@ -4,12 +4,17 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 )
 
 func TestFailFast_TriesEachServerOnceInOrder(t *testing.T) {
@@ -44,12 +49,92 @@ func TestRetryingConn_SaysWhetherAnEarlierAttemptMayHaveApplied(t *testing.T) {
 		refusing(refuse(codes.Unavailable, ReasonNoLeader, "wait")):         false,
 	} {
 		c := dial(t, Config{Addrs: []string{first, last}, InOrder: true})
-		_, err := pb.NewTupleServiceClient(c.WithFailFast(true).RetryingConn()).Write(t.Context(), &pb.WriteRequest{})
+		_, err := pb.NewTupleServiceClient(c.WithFailFast(true).RetryingConn()).Write(t.Context(), &pb.WriteRequest{RequestId: "id"})
 		if e := errorOf("", err); e.Code != codes.PermissionDenied || e.MayHaveApplied != want {
 			t.Errorf("got %v with MayHaveApplied %t, want a refusal with %t", err, e.MayHaveApplied, want)
 		}
 		if got := c.PreferredAddr(); got != last {
 			t.Errorf("the original client prefers %s, want %s, which has answered the derived one", got, last)
+		}
+	}
+}
+
+// failOnce starts two servers that answer the first request to either with err, and deny all later ones.
+func failOnce(t *testing.T, err error) (addrs []string, requests *atomic.Int32) {
+	requests = new(atomic.Int32)
+	s := grpc.NewServer(grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
+		if requests.Add(1) == 1 {
+			return err
+		}
+		return status.Error(codes.PermissionDenied, "this is a retry")
+	}))
+	t.Cleanup(s.Stop)
+	for range 2 {
+		l := virtualnet.Listen(t)
+		addrs = append(addrs, l.Addr().String())
+		go func() { _ = s.Serve(l) }()
+	}
+	return addrs, requests
+}
+
+func errorOnly[T any](_ T, err error) error { return err }
+
+// invoke calls a method through RetryingConn.
+func invoke(method string, request any, header ...string) func(context.Context, *Client) error {
+	return func(ctx context.Context, c *Client) error {
+		return c.RetryingConn().Invoke(metadata.AppendToOutgoingContext(ctx, header...), method, request, new(emptypb.Empty))
+	}
+}
+
+func TestChange_IsRetriedOnlyIfItHasHadNoEffect(t *testing.T) {
+	offboarding := Stream[pb.ReviewServiceClient, pb.OffboardRequest, pb.OffboardResponse]{
+		Stub: pb.NewReviewServiceClient, Method: pb.ReviewServiceClient.Offboard, NextRequest: func() *pb.OffboardRequest { return &pb.OffboardRequest{} },
+	}
+	for name, change := range map[string]func(context.Context, *Client) error{
+		"DeleteMatching": func(ctx context.Context, c *Client) error { return errorOnly(c.DeleteMatching(ctx, DeleteRequest{})) },
+		"DeleteObject": func(ctx context.Context, c *Client) error {
+			return errorOnly(c.DeleteObject(ctx, DeleteObjectRequest{}))
+		},
+		"Offboard":     func(ctx context.Context, c *Client) error { return errorOnly(c.Offboard(ctx, OffboardRequest{})) },
+		"WriteSchema":  func(ctx context.Context, c *Client) error { return errorOnly(c.WriteSchema(ctx, WriteSchemaRequest{})) },
+		"CreateTenant": func(ctx context.Context, c *Client) error { return errorOnly(c.CreateTenant(ctx, "shop")) },
+		"DeleteTenant": func(ctx context.Context, c *Client) error { return c.DeleteTenant(ctx, "shop") },
+		"ReleaseSync":  func(ctx context.Context, c *Client) error { return c.ReleaseSync(ctx, "shop", "app") },
+		"ResumeSync":   func(ctx context.Context, c *Client) error { return c.ResumeSync(ctx, "shop", "app") },
+		"RemoveSync":   func(ctx context.Context, c *Client) error { return c.RemoveSync(ctx, "shop", "app") },
+		"Stream":       offboarding.Run,
+		"Write":        invoke(pb.TupleService_Write_FullMethodName, &pb.WriteRequest{}),
+		"ImportStore":  invoke(pb.TenantService_ImportStore_FullMethodName, &pb.ImportStoreRequest{}),
+		"RemoveNode":   invoke(pb.ClusterService_RemoveNode_FullMethodName, &pb.RemoveNodeRequest{}),
+		"IAM":          invoke("/pemba.iam.v1.AdminService/DeleteRole", &emptypb.Empty{}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			for _, first := range []error{status.Error(codes.Unavailable, "the connection is lost"), refuse(codes.Unknown, ReasonUnknownOutcome, "")} {
+				addrs, requests := failOnce(t, first)
+				if err := change(t.Context(), dial(t, Config{Addrs: addrs, InOrder: true})); reasonOf(err) != ReasonUnknownOutcome || requests.Load() != 1 {
+					t.Errorf("after %v: got %v after %d requests, want an unknown outcome after 1", first, err, requests.Load())
+				}
+			}
+			addrs, _ := failOnce(t, refuse(codes.Unavailable, ReasonNoLeader, "wait"))
+			if err := change(t.Context(), dial(t, Config{Addrs: addrs, InOrder: true})); status.Code(err) != codes.PermissionDenied {
+				t.Errorf("after NO_LEADER: got %v, want the answer to a retry", err)
+			}
+		})
+	}
+}
+
+func TestChange_IsRetriedIfADelayedAttemptIsHarmless(t *testing.T) {
+	for name, change := range map[string]func(context.Context, *Client) error{
+		"RegisterSync": func(ctx context.Context, c *Client) error {
+			return errorOnly(c.RegisterSync(ctx, RegisterSyncRequest{}))
+		},
+		"WriteMigration": invoke(pb.TenantService_WriteMigration_FullMethodName, &pb.WriteMigrationRequest{}),
+		"ImportStore":    invoke(pb.TenantService_ImportStore_FullMethodName, &pb.ImportStoreRequest{Restoring: true}),
+		"IAM":            invoke("/pemba.iam.v1.AdminService/DeleteRole", &emptypb.Empty{}, "idempotency-key", "key"),
+	} {
+		addrs, requests := failOnce(t, status.Error(codes.Unavailable, "the connection is lost"))
+		if err := change(t.Context(), dial(t, Config{Addrs: addrs, InOrder: true})); !errorOf("", err).MayHaveApplied || requests.Load() != 2 {
+			t.Errorf("%s: got %v after %d requests, want an error that may have applied after 2", name, err, requests.Load())
 		}
 	}
 }

@@ -27,7 +27,8 @@ const (
 )
 
 // A Stream reads a server-streaming method that this package does not wrap, such as that of the audit
-// trail. If the stream breaks, it opens a new one, on another server if necessary.
+// trail. If the stream breaks, it opens a new one, on another server if necessary. A method that changes
+// data is not retried once a server may have begun it, and fails with ReasonUnknownOutcome instead.
 type Stream[C, Q, R any] struct {
 	// Stub and Method name the method, for example pb.NewAuditServiceClient and pb.AuditServiceClient.ReadAuditTrail.
 	Stub   func(grpc.ClientConnInterface) C
@@ -59,6 +60,7 @@ func (st *Stream[C, Q, R]) Run(ctx context.Context, c *Client) error {
 	call := c.pool.NewCall(c.firstServer(), c.policy(failover.Policy{Timeout: c.config.Timeout, Endless: st.Kind == Endless}))
 	stream := failover.Stream[R]{Handle: st.Handle, IdleTimeout: cmp.Or(st.IdleTimeout, c.config.Timeout)}
 	stream.IsReadOnly = st.Kind != Endless && failover.IsReadOnly(reflect.TypeFor[Q]().Name())
+	stream.IsChange = st.Kind != Endless && !stream.IsReadOnly
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		request := st.NextRequest()
 		if request == nil {
@@ -83,5 +85,9 @@ func (st *Stream[C, Q, R]) Run(ctx context.Context, c *Client) error {
 		// The error is not from gRPC, so Handle has returned it.
 		return err
 	}
-	return c.callError(ctx, s, err)
+	err = c.callError(ctx, s, err)
+	if err != nil && stream.MayHaveApplied {
+		return unknownChange(err)
+	}
+	return err
 }

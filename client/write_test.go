@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -195,19 +194,6 @@ func TestWrite_ARefusalIsNotRepeated(t *testing.T) {
 }
 
 // An interrupted call may have deleted more than it reported, so a second one could exceed the limit.
-func TestDeleteMatching_WithALimitIsNotRepeated(t *testing.T) {
-	var calls atomic.Int32
-	f := &fake{delete: func(grpc.ServerStreamingServer[pb.DeleteMatchingResponse]) error {
-		calls.Add(1)
-		return status.Error(codes.Unavailable, "the connection is lost")
-	}}
-	c := dial(t, Config{Addrs: []string{f.serve(t), f.serve(t)}})
-	_, err := c.DeleteMatching(t.Context(), DeleteRequest{Filter: filter(t, "@user:ann"), Limit: 2})
-	if !IsTemporary(err) || calls.Load() != 1 {
-		t.Errorf("got %v after %d calls, want a temporary error after 1", err, calls.Load())
-	}
-}
-
 func TestWrite_KeepsAnIDThatMayHaveBeenUsed(t *testing.T) {
 	lost, refused := status.Error(codes.Unavailable, "the connection is lost"), timeRefusal(time.Now().Add(time.Hour))
 	for name, tc := range map[string]struct {

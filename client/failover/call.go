@@ -218,8 +218,15 @@ func (c *Call) Next() *Server { return c.pool.pick(c.first, c.tried|c.busy) }
 // MarkTried records that s was tried in this round outside of Run, for example by a hedged request.
 func (c *Call) MarkTried(s *Server) { c.tried.add(s) }
 
-// Stop makes the current attempt the last one. Call it when the request is not safe to repeat.
+// Stop makes the current attempt the last one.
 func (c *Call) Stop() { c.stopped = true }
+
+// StopAfterFailure ends a call that is not safe to repeat after its attempt on s has failed with err. If s is at
+// fault, later calls avoid it.
+func (c *Call) StopAfterFailure(ctx context.Context, s *Server, err error) {
+	c.record(ctx, s, err)
+	c.Stop()
+}
 
 // Progressed tells the call that s has done part of the work. It restarts the timeout and begins a new
 // round in which s counts as tried. FailFast no longer applies afterwards.

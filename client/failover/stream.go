@@ -45,6 +45,11 @@ type Stream[R any] struct {
 	// stream is still open, but never concurrently with itself or with Handle.
 	IsReadOnly bool
 
+	// IsChange marks a request that changes data and has no request ID. Run does not retry it after an attempt that may have
+	// taken effect, and sets MayHaveApplied instead.
+	IsChange       bool
+	MayHaveApplied bool
+
 	// OnError, if not nil, is called after each failed attempt. received says whether that attempt
 	// delivered at least one message.
 	OnError func(s *Server, err error, received bool)
@@ -60,6 +65,10 @@ func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
 		}
 		s, received, err := st.attempt(ctx, c, s)
 		c.pool.RecordRead(ctx, s, received)
+		if st.MayHaveApplied && err != nil {
+			c.StopAfterFailure(ctx, s, err)
+			return s, err
+		}
 		if received {
 			err = c.AfterProgress(err)
 		}
@@ -147,6 +156,8 @@ func (st *Stream[R]) attempt(ctx context.Context, c *Call, s *Server) (_ *Server
 			err = o.receive()
 		}
 	}
+	// Open returns a stream only if it has sent the request on a connection.
+	st.MayHaveApplied = st.IsChange && (received || o.stream != nil && MayHaveApplied(err))
 	//nolint:errorlint // the callback returns these errors unwrapped
 	switch {
 	case err == nil && c.policy.Endless:

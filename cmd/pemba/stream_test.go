@@ -270,10 +270,10 @@ func TestExport_LeavesNoFileWhenItFails(t *testing.T) {
 	}
 }
 
-func TestDeleteMatching_ResumesUntilNothingIsLeft(t *testing.T) {
+func TestDeleteMatching_ContinuesUntilNothingIsLeft(t *testing.T) {
 	s, addr := serveStreams(t,
-		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 2, Token: "t2"}}, end: errGone},
-		// The server has stopped at its own limit.
+		// The server stops at its own limit.
+		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 2, Token: "t2"}}},
 		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 3, Token: "t5"}}},
 		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 1, Complete: true, Token: "t6"}}})
 	code, out, stderr := pemba("", "tuple", "delete", "--filter", "doc", "--all", "--addr", addr)
@@ -282,22 +282,22 @@ func TestDeleteMatching_ResumesUntilNothingIsLeft(t *testing.T) {
 	}
 }
 
-func TestDeleteMatching_WithALimitIsNotRepeated(t *testing.T) {
+func TestDeleteMatching_ReportsAnUnknownOutcomeInsteadOfRetrying(t *testing.T) {
 	s, addr := serveStreams(t,
 		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 2, Token: "t2"}}, end: errGone},
 		streamScript{end: errGone},
 		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 3, Token: "t3"}}})
-	for _, want := range []string{
-		"pemba: 2 tuples were deleted, and possibly more, before this error; rerun the command to continue: no server is reachable at ",
-		"pemba: 0 tuples were deleted, and possibly more, before this error; rerun the command to continue: no server is reachable at ",
-		"deleted 3 tuples and reached --limit; there may be more\n",
+	for _, step := range []struct{ flag, want string }{
+		{"--limit=3", "pemba: the outcome is unknown: 2 tuples were deleted, and possibly more; rerun the command to continue: no server is reachable at "},
+		{"--all", "pemba: the outcome is unknown: 0 tuples were deleted, and possibly more; rerun the command to continue: no server is reachable at "},
+		{"--limit=3", "deleted 3 tuples and reached --limit; there may be more\n"},
 	} {
-		if _, _, stderr := pemba("", "tuple", "delete", "--filter", "doc", "--all", "--limit", "3", "--addr", addr); !strings.HasPrefix(stderr, want) {
-			t.Error(stderr)
+		if _, _, stderr := pemba("", "tuple", "delete", "--filter", "doc", "--all", step.flag, "--addr", addr); !strings.HasPrefix(stderr, step.want) {
+			t.Errorf("got %q, want %q", stderr, step.want)
 		}
 	}
 	if len(s.asked) != 3 {
-		t.Errorf("asked %d times", len(s.asked))
+		t.Errorf("got %d requests, want 3", len(s.asked))
 	}
 }
 

@@ -211,6 +211,22 @@ var scenarios = []scenario{
 		s.proxy.HangResponses()
 		s.want("write create plan ann", "error UNKNOWN_OUTCOME")
 	}},
+	{"ADeletionIsNotRetried", func(s *session) {
+		for _, command := range []string{"purge plan", "remove document plan safe", "offboard ann"} {
+			s.store("document:plan#viewer@user:ann")
+			// The Go client sends nothing on a connection whose handshake is incomplete.
+			s.connect(120)
+			s.proxy.HangResponses()
+			s.send(command)
+			harness.Eventually(s.t, "the deletion takes effect", func() bool { return !s.isViewer("plan", "ann") })
+			s.store("document:plan#viewer@user:ann")
+			s.cut()
+			s.wantAnswer(command, "error UNKNOWN_OUTCOME")
+			if !s.isViewer("plan", "ann") {
+				s.t.Errorf("%s: got a second deletion, want one", command)
+			}
+		}
+	}},
 	{"NoNodeIsAnErrorAndNoUnknownOutcome", func(s *session) {
 		s.want("connect default 1 - "+freeport.Addr()+" "+freeport.Addr(), "ok")
 		// On a busy machine, an attempt can time out before fetch reports that it has sent nothing.
@@ -257,8 +273,7 @@ var scenarios = []scenario{
 	}},
 }
 
-// httpScenarios run through the clients for TypeScript and Python only. Package client tests the same rules in its own ways, except that it
-// repeats a deletion without a limit.
+// httpScenarios run through the clients for TypeScript and Python only. Package client tests the same rules in its own ways.
 var httpScenarios = []scenario{
 	{"MistakesAreRefused", func(s *session) { s.want("mistakes", "refused") }},
 	{"AWrongClockIsCorrected", func(s *session) {
@@ -283,18 +298,6 @@ var httpScenarios = []scenario{
 			if got := s.ask(fmt.Sprint("newest ", c.first, " ", c.second)); strings.HasSuffix(got, c.second.String()) != c.isSecondNewer {
 				s.t.Errorf("got the token %s after %s and %s, want the second: %t", got, c.first, c.second, c.isSecondNewer)
 			}
-		}
-	}},
-	{"ADeletionIsNotRepeated", func(s *session) {
-		s.store("document:plan#viewer@user:ann")
-		s.proxy.HangResponses()
-		s.send("purge plan")
-		harness.Eventually(s.t, "the deletion takes effect", func() bool { return !s.isViewer("plan", "ann") })
-		s.store("document:plan#viewer@user:ben")
-		s.cut()
-		s.wantAnswer("purge plan", "error UNKNOWN_OUTCOME")
-		if !s.isViewer("plan", "ben") {
-			s.t.Error("got a second deletion, want one")
 		}
 	}},
 	{"StrangeResponsesAreErrors", func(s *session) {

@@ -12,8 +12,8 @@ import (
 	"github.com/pemba-authz/pemba/client"
 )
 
-// The first attempt takes effect, but its answer is lost. The second one is refused because of the first.
-func TestChange_ReportsAnUnknownOutcomeInsteadOfALaterRefusal(t *testing.T) {
+// The first attempt takes effect, but its answer is lost.
+func TestChange_ReportsAnUnknownOutcomeInsteadOfRetrying(t *testing.T) {
 	var attempts atomic.Int32
 	loseFirstAnswer := func(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, next grpc.UnaryInvoker, o ...grpc.CallOption) error {
 		err := next(ctx, method, in, out, conn, o...)
@@ -23,7 +23,7 @@ func TestChange_ReportsAnUnknownOutcomeInsteadOfALaterRefusal(t *testing.T) {
 		return err
 	}
 	c := open(t, client.Config{DialOptions: []grpc.DialOption{grpc.WithUnaryInterceptor(loseFirstAnswer)}})
-	if _, err := c.CreateTenant(t.Context(), "shop"); reasonOf(err) != client.ReasonUnknownOutcome || attempts.Load() != 2 {
-		t.Errorf("got %v after %d attempts, want an unknown outcome after 2", err, attempts.Load())
+	if _, err := c.CreateTenant(t.Context(), "shop"); reasonOf(err) != client.ReasonUnknownOutcome || attempts.Load() != 1 {
+		t.Errorf("got %v after %d attempts, want an unknown outcome after 1", err, attempts.Load())
 	}
 }

@@ -207,7 +207,7 @@ type RemoteError struct {
 	Addr   string
 	Status *status.Status
 
-	// MayHaveApplied is set if the request was sent with a generated stub, and an attempt may have taken effect.
+	// MayHaveApplied is set if an attempt may have taken effect.
 	MayHaveApplied bool
 
 	// Updates holds the inputs of the refused request, if WithInputs has attached them.

@@ -107,8 +107,7 @@ func (s *Servers) HTTPClient(maxConns int) (url string, _ *http.Client, err erro
 }
 
 // Retrying returns Servers that share the connections of s, and try them again and again until one
-// answers or the timeout expires. Use them only for requests that are safe to repeat, such as writes
-// with a request ID.
+// answers or the timeout expires. They never retry a change without a request ID that may have taken effect.
 func (s *Servers) Retrying() *Servers {
 	retrying := *s
 	retrying.Client = s.WithFailFast(false)

@@ -31,7 +31,7 @@ func (d *objectDeletion) run(ctx context.Context, s *cli.Servers, dryRun bool) e
 		Object: object, AllowAccessGain: d.allowAccessGain, DryRun: dryRun, Timeout: max(s.Timeout, minObjectTimeout),
 	})
 	if err != nil {
-		return s.WrapError(err)
+		return s.WrapWriteError(err, "the outcome is unknown; rerun the command to delete what is left")
 	}
 	if len(result.Deleted)+len(result.Kept) == 0 {
 		cli.Warnf(d.env.Err, "%s appears in no tuple; unless it has been deleted before, check the ID and the tenant", object)

@@ -93,7 +93,7 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 		if failover.Reason(err) == apierr.MissingScope {
 			return err
 		}
-		return &cli.HintError{Err: err, Hint: hint, OnSignal: true}
+		return &cli.HintError{Err: s.WrapWriteError(err, "the outcome is unknown"), Hint: hint, OnSignal: true}
 	}
 	err = o.finish(result, "deleted")
 	fmt.Fprintln(o.env.Err, undoHint(result.GetStartToken(), result.GetRemaining().GetToken()))

@@ -71,7 +71,7 @@ needed besides the token itself.`,
 		if err != nil {
 			return err
 		}
-		reply, err := newTokens(s.Retrying()).Revoke(ctx, &iampb.RevokeIamTokenRequest{IamToken: token})
+		reply, err := callMutation(ctx, s, "revoking the token", newTokens, iampb.IamTokenServiceClient.Revoke, &iampb.RevokeIamTokenRequest{IamToken: token})
 		return explainMissingIAM(printChange(env.IO, reply, err))
 	})
 	return cmd

@@ -56,8 +56,7 @@ The command fails if too few reachable voters would remain, unless --force is se
 	}
 }
 
-// changeMembers calls a method that changes the cluster. It does not repeat the request after an
-// unknown outcome, but tells the user how to find out.
+// changeMembers calls a method that changes the cluster. After an unknown outcome, it tells the user how to find out.
 func changeMembers[Q, R any](ctx context.Context, s *cli.Servers,
 	method func(pb.ClusterServiceClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
 	reply, err := method(pb.NewClusterServiceClient(s), ctx, request)
