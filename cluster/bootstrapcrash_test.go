@@ -74,11 +74,16 @@ type flakyStable struct {
 	f *flaky
 }
 
-func (s flakyStable) SetUint64(k []byte, v uint64) error {
-	if last, err := s.f.inner.Log.LastIndex(); err != nil || last > 0 || v != 1 {
-		return s.StableStore.SetUint64(k, v)
+func (s flakyStable) Set(key, record []byte) error {
+	written := inMemory()
+	if err := written.Stable.Set(key, record); err != nil {
+		return err
 	}
-	return s.f.write(func() error { return s.StableStore.SetUint64(k, v) })
+	term, _ := valuesOf(written).GetUint64([]byte("CurrentTerm"))
+	if last, err := s.f.inner.Log.LastIndex(); err != nil || last > 0 || term != 1 {
+		return s.StableStore.Set(key, record)
+	}
+	return s.f.write(func() error { return s.StableStore.Set(key, record) })
 }
 
 type flakyIdentity struct {

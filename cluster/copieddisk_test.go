@@ -22,7 +22,7 @@ func copyOf(t *testing.T, d *Disk) *Disk {
 		}
 	}
 	for _, key := range []string{"CurrentTerm", "LastVoteTerm"} {
-		harness.Must(0, to.Stable.SetUint64([]byte(key), harness.Must(d.Stable.GetUint64([]byte(key)))))
+		harness.Must(0, valuesOf(to).SetUint64([]byte(key), harness.Must(valuesOf(d).GetUint64([]byte(key)))))
 	}
 	harness.Must(0, to.Identity.Save(slices.Clone(harness.Must(d.Identity.Load()))))
 	return to

@@ -127,9 +127,9 @@ func TestFailover_ClosedConnectionsOfALiveLeaderCauseNoElection(t *testing.T) {
 // slowStable takes as long to sync a term or a vote as a slow disk.
 type slowStable struct{ raft.StableStore }
 
-func (s slowStable) SetUint64(key []byte, val uint64) error {
+func (s slowStable) Set(key, val []byte) error {
 	<-time.After(40 * time.Millisecond)
-	return s.StableStore.SetUint64(key, val)
+	return s.StableStore.Set(key, val)
 }
 
 // While a candidate syncs its vote to a slow disk, the other follower must not start a competing election.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"os"
 	"runtime"
 	"sync"
@@ -75,6 +76,8 @@ type labNode struct {
 	*Node
 	cfg  Config
 	dead *atomic.Bool
+	// writesLeft is the number of writes of the term and the vote after which the node is dead.
+	writesLeft *atomic.Int64
 }
 
 // labIdentity is the identity store of one run of a node. Late requests to a
@@ -104,21 +107,18 @@ func (i labIdentity) Save(text []byte) error {
 // has been stopped, its remaining goroutines write nothing.
 type labStable struct {
 	raft.StableStore
-	dead *atomic.Bool
+	dead       *atomic.Bool
+	writesLeft *atomic.Int64
 }
 
 func (s labStable) Set(key, val []byte) error {
+	if s.writesLeft.Add(-1) < 0 {
+		s.dead.Store(true)
+	}
 	if s.dead.Load() {
 		return nil // Raft would panic on an error
 	}
 	return s.StableStore.Set(key, val)
-}
-
-func (s labStable) SetUint64(key []byte, val uint64) error {
-	if s.dead.Load() {
-		return nil
-	}
-	return s.StableStore.SetUint64(key, val)
 }
 
 type labLog struct {
@@ -168,6 +168,15 @@ func labDisk() *Disk {
 	d := inMemory()
 	d.Identity = &disk.MemoryIdentity{}
 	return d
+}
+
+// valuesOf returns the term and the vote as they are now stored on d.
+func valuesOf(d *Disk) *disk.Values {
+	values, err := disk.OpenValues(d.Stable)
+	if err != nil {
+		panic(err)
+	}
+	return values
 }
 
 // config returns the configuration of a node. Its client address is its ID.
@@ -316,15 +325,16 @@ func (l *lab) tryStart(cfg Config) error {
 		cfg.Transport = networkTransport{labTransport{wire, l}, make(chan raft.RPC, 16)}
 	}
 	cfg.Probe = func(ctx context.Context, to string) error { return l.probe(ctx, addr, to) }
-	run, dead := cfg, new(atomic.Bool)
+	run, dead, writesLeft := cfg, new(atomic.Bool), new(atomic.Int64)
+	writesLeft.Store(math.MaxInt64)
 	disk := *cfg.Disk
 	disk.Identity = labIdentity{disk.Identity, &l.disks, dead}
-	disk.Stable, disk.Log = labStable{disk.Stable, dead}, labLog{disk.Log, dead}
+	disk.Stable, disk.Log = labStable{disk.Stable, dead, writesLeft}, labLog{disk.Log, dead}
 	run.Disk = &disk
 	n, err := Start(run)
 	if err == nil {
 		l.mu.Lock()
-		l.nodes[cfg.NodeID] = &labNode{n, cfg, dead}
+		l.nodes[cfg.NodeID] = &labNode{n, cfg, dead, writesLeft}
 		l.mu.Unlock()
 	}
 	return err

@@ -44,7 +44,7 @@ func openThree(t *testing.T) *threeNodes {
 		cfg := testConfig("")
 		cfg.NodeID, cfg.Transport, cfg.Disk = fmt.Sprintf("n%d", i+1), c.transports[i], inMemory()
 		conf := harness.Must(cfg.withDefaults())
-		if err := raft.BootstrapCluster(conf.raftConfig(), checksumLog{cfg.Disk.Log}, cfg.Disk.Stable, cfg.Disk.Snapshots, c.transports[i], members); err != nil {
+		if err := raft.BootstrapCluster(conf.raftConfig(), checksumLog{cfg.Disk.Log}, valuesOf(cfg.Disk), cfg.Disk.Snapshots, c.transports[i], members); err != nil {
 			t.Fatal(err)
 		}
 		wg.Go(func() { c.nodes[i] = open(t, cfg) })

@@ -160,7 +160,7 @@ func TestOpen_WarnsWhileItWaitsForALeader(t *testing.T) {
 		_, cfg.Transport = raft.NewInmemTransport("n1")
 		members := raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "n1"}, {ID: "n2", Address: "n2"}}}
 		conf := harness.Must(cfg.withDefaults())
-		err := raft.BootstrapCluster(conf.raftConfig(), checksumLog{cfg.Disk.Log}, cfg.Disk.Stable, cfg.Disk.Snapshots, cfg.Transport, members)
+		err := raft.BootstrapCluster(conf.raftConfig(), checksumLog{cfg.Disk.Log}, valuesOf(cfg.Disk), cfg.Disk.Snapshots, cfg.Transport, members)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -20,7 +20,7 @@ func (s *sim) drawSteps() []func() {
 		{s.loseLarge, s.loseLarge, s.heal},
 		{s.loseAll, s.heal},
 		{s.reset},
-		{s.crash, s.crash, s.stop, s.restart, s.restart, s.restart},
+		{s.crash, s.crash, s.crashDuringVote, s.crashAfterAck, s.stop, s.restart, s.restart, s.restart, s.restart},
 		{s.join, s.remove},
 		{s.stepClock, s.leapClock, s.repairClocks},
 		{s.fillDisk, s.repairDisks},
@@ -117,6 +117,51 @@ func (s *sim) crash() {
 		s.kill(id)
 		s.forgetAudit(s.machines[id].cfg)
 	}
+}
+
+// crashDuringVote makes a node campaign, and cuts its power before, between or after the writes of its term and its vote.
+func (s *sim) crashDuringVote() {
+	id, writes := s.pick(), s.rng.Int64N(3)
+	n := s.l.nodes[id]
+	s.record("crash %s after %d writes of an election", id, writes)
+	s.l.cut(id)
+	s.machines[id].disk.set(0)
+	n.writesLeft.Store(writes)
+	n.campaignNow()
+	s.kill(id)
+	s.forgetAudit(n.cfg)
+	if cast, stored := voteIn(n.disk.Stable), voteIn(valuesOf(n.cfg.Disk)); stored.term == cast.term && stored != cast {
+		s.errorf("%s has stored the vote %+v, but has cast %+v", id, stored, cast)
+	}
+}
+
+// crashAfterAck commits a write on a bare majority, and at once cuts the leader's power. The leader then restarts among the
+// nodes that lack the write, so the write survives only if the leader had synced it before the acknowledgment.
+func (s *sim) crashAfterAck() {
+	id := s.pick()
+	n, others := s.l.nodes[id], followers(id, s.running())
+	if !n.IsLeader() {
+		return
+	}
+	without, with := others[:len(others)/2], others[len(others)/2:]
+	s.record("crash %s after it has committed a write with %v, and restart it with %v", id, with, without)
+	s.l.partition(without, append([]string{id}, with...))
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	key := 9_000_001 + 2*s.steps // The clients do not use this key.
+	if out, err := n.Propose(ctx, write(key)); err == nil && out.Err() == nil {
+		s.clients.acknowledged(key, true, out, 0)
+	}
+	n.dead.Store(true)
+	s.kill(id)
+	s.forgetAudit(n.cfg)
+	s.l.heal()
+	for _, other := range with {
+		s.l.cut(other)
+	}
+	s.restart()
+	s.pause(15 * time.Second)
+	s.l.heal()
 }
 
 func (s *sim) kill(id string) {

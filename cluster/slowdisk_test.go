@@ -68,10 +68,6 @@ func (s slowDiskStable) Set(key, val []byte) error {
 	return errors.Join(s.disk.sync(), s.StableStore.Set(key, val))
 }
 
-func (s slowDiskStable) SetUint64(key []byte, val uint64) error {
-	return errors.Join(s.disk.sync(), s.StableStore.SetUint64(key, val))
-}
-
 // slowCluster is a cluster whose disks a test can slow down.
 type slowCluster struct {
 	*lab

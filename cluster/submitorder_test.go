@@ -120,7 +120,7 @@ func (l *lab) startSlow(t *testing.T, cfg Config, road *slowLink) {
 		t.Fatal(err)
 	}
 	l.mu.Lock()
-	l.nodes[cfg.NodeID] = &labNode{n, cfg, new(atomic.Bool)}
+	l.nodes[cfg.NodeID] = &labNode{Node: n, cfg: cfg, dead: new(atomic.Bool)}
 	l.mu.Unlock()
 }
 

@@ -47,7 +47,8 @@ type Options struct {
 
 // Stores replaces the files of the data directory, for example by Raft's in-memory stores. The caller closes it.
 type Stores struct {
-	Log       raft.LogStore
+	Log raft.LogStore
+	// Stable stores the record of the Values.
 	Stable    raft.StableStore
 	Snapshots raft.SnapshotStore
 	// Identity stores the node's identity. If it is nil, each Disk gets a new identity.
@@ -110,10 +111,14 @@ func openState(opts Options) (*Disk, error) {
 }
 
 // openStores opens Options.Stores.
-func (d *Disk) openStores() (err error) {
+func (d *Disk) openStores() error {
 	stores := d.opts.Stores
+	values, err := OpenValues(stores.Stable)
+	if err != nil {
+		return fmt.Errorf("read the term and the vote: %w", err)
+	}
 	d.Snapshots.SnapshotStore = stores.Snapshots
-	d.use(stores.Log, stores.Stable)
+	d.use(stores.Log, values)
 	d.Identity, err = openIdentity(cmp.Or[IdentityStore](stores.Identity, &MemoryIdentity{}), d.opts.NodeID, d.opts.Fail)
 	return err
 }
@@ -135,7 +140,7 @@ func (d *Disk) openFiles() (err error) {
 	if err != nil {
 		return err
 	}
-	d.use(d.bolt, d.bolt)
+	d.use(d.bolt, d.bolt.Values)
 	if err := d.ensureDiskID(); err != nil {
 		return err
 	}
@@ -146,12 +151,12 @@ func (d *Disk) openFiles() (err error) {
 }
 
 // use sets d.Log and d.Stable, which watch and verify the given stores.
-func (d *Disk) use(log raft.LogStore, stable raft.StableStore) {
+func (d *Disk) use(log raft.LogStore, values *Values) {
 	if d.opts.WrapLog != nil {
 		log = d.opts.WrapLog(log)
 	}
 	d.Log = &Log{inner: log, disk: d, trailing: trailingLog{keep: d.opts.TrailingBytes}, onFull: make(chan struct{}, 1), writing: make(chanMutex, 1)}
-	d.Stable = stableStore{stable, d}
+	d.Stable = &stableStore{Values: values, disk: d}
 }
 
 // Attach is called once Raft has started. From then on, damage is reported to Options.OnDamage.

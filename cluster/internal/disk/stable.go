@@ -1,24 +1,44 @@
 package disk
 
 import (
+	"bytes"
+
 	"github.com/hashicorp/raft"
 )
 
-// termKey is the key under which Raft stores its current term.
-var termKey = []byte("CurrentTerm")
+// Raft stores its current term and its last vote under these keys.
+var (
+	termKey          = []byte("CurrentTerm")
+	voteTermKey      = []byte("LastVoteTerm")
+	voteCandidateKey = []byte("LastVoteCand")
+)
 
 // stableStore stores Raft's term and vote. It fails the node if a write fails or hangs.
+//
+// Raft stores a vote with two calls: first the term, and then the candidate. A crash between them would turn the
+// previous vote into a vote in the new term. Raft would then grant that "again" without comparing the logs, and
+// a node that lacks committed entries could win (hashicorp/raft #661). So stableStore writes both together.
 type stableStore struct {
-	raft.StableStore
+	*Values
 	disk *Disk
+	// voteTerm is the term of the vote whose candidate Raft stores next. Only Raft's main goroutine uses it.
+	voteTerm uint64
 }
 
-func (s stableStore) Set(key, val []byte) error {
-	return s.disk.watch("write the vote", func() error { return s.StableStore.Set(key, val) })
+func (s *stableStore) Set(key, val []byte) error {
+	changed := map[string][]byte{string(key): bytes.Clone(val)}
+	if bytes.Equal(key, voteCandidateKey) {
+		changed[string(voteTermKey)] = encodeUint64(s.voteTerm)
+	}
+	return s.disk.watch("write the vote", func() error { return s.setAll(changed) })
 }
 
-func (s stableStore) SetUint64(key []byte, val uint64) error {
-	return s.disk.watch("write the term", func() error { return s.StableStore.SetUint64(key, val) })
+func (s *stableStore) SetUint64(key []byte, val uint64) error {
+	if bytes.Equal(key, voteTermKey) {
+		s.voteTerm = val
+		return nil
+	}
+	return s.disk.watch("write the term", func() error { return s.Values.SetUint64(key, val) })
 }
 
 // HasState reports whether Raft has any state on this disk.

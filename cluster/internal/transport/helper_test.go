@@ -37,7 +37,7 @@ func open(t *testing.T, change func(*Options)) *Transport {
 		t.Fatal(err)
 	}
 	_, idle := raft.NewInmemTransport("idle")
-	tr.raft, err = raft.NewRaft(conf, &raft.MockFSM{}, memory, memory, snapshots, idle)
+	tr.raft, err = raft.NewRaft(conf, &raft.MockFSM{}, memory, d.Stable, snapshots, idle)
 	if err != nil {
 		t.Fatal(err)
 	}
