@@ -84,7 +84,7 @@ func (s *shop) newFollower(config FollowerConfig) *Follower {
 	// No lease ends because the machine is slow.
 	config.Name, config.Takeover = s.file.Name, time.Minute
 	config.Database = cmp.Or(config.Database, pgconnect.Config{URL: s.db.FollowerURL})
-	config.Log = slog.New(slog.NewTextHandler(s.t.Output(), nil))
+	config.Log = cmp.Or(config.Log, slog.New(slog.NewTextHandler(s.t.Output(), nil)))
 	return NewFollower(s.c, config)
 }
 
@@ -249,9 +249,39 @@ func TestFollower_KeepsHoldingDeletionsWhenNewBansArrive(t *testing.T) {
 	wantStored(t, s.c, added...)
 }
 
-func TestFollower_DeletesUpToHalfOfAMixedShapeWithoutMarks(t *testing.T) {
+// Both relations can grant and deny, but no arrow follows them. So a reload that was cut short must lift no ban.
+func TestFollower_HoldsUnmarkedDeletionsOfAMixedShape(t *testing.T) {
+	for shape, format := range map[string]string{"doc#banned@user": "doc:a#banned@user:%d", "team#member@user": "team:a#member@user:%d"} {
+		t.Run(shape, func(t *testing.T) {
+			s := newShop(t)
+			s.node.WriteSchema(strings.Replace(testSchema, "permission view", "permission appeal = banned\npermission view", 1))
+			s.install(strings.NewReplacer("doc#banned@user", shape, ", caveat, context", "").Replace(shopFile))
+			s.exec(`INSERT INTO bans SELECT 'a', i FROM generate_series(1, 300) i`)
+			s.follow(FollowerConfig{})
+			s.exec(`TRUNCATE bans; INSERT INTO bans SELECT 'a', i FROM generate_series(1, 180) i`)
+			s.wantNoToken(FaultMaxDelete)
+			wantStored(t, s.c, numbered(format, 300)...)
+		})
+	}
+}
+
+// Teams can be banned, so a removal from a team may grant access. The log must not claim that all revocations continue.
+func TestFollower_LogsThatItHoldsRemovalsOfAMixedShape(t *testing.T) {
 	s := newShop(t)
-	s.install(strings.NewReplacer("doc#banned@user", "team#member@user", ", caveat, context", "").Replace(shopFile))
+	s.install(strings.NewReplacer("doc#viewer@user", "team#member@user", ", expires", "").Replace(shopFile))
+	s.exec(`INSERT INTO bans SELECT 'a', i FROM generate_series(1, 200) i; INSERT INTO viewers VALUES ('staff', 'eve')`)
+	var log harness.Buffer
+	s.follow(FollowerConfig{Log: slog.New(slog.NewTextHandler(&log, nil))})
+	s.exec(`DELETE FROM bans; DELETE FROM viewers`)
+	s.wantNoToken(FaultMaxDelete)
+	wantStored(t, s.c, append(numbered("doc:a#banned@user:%d", 200), "team:staff#member@user:eve")...)
+	harness.Eventually(t, "the log names the removals", func() bool { return log.Contains("including removals from relations that both grant and deny") })
+}
+
+func TestFollower_DeletesUpToHalfOfAMixedLinkWithoutMarks(t *testing.T) {
+	s := newShop(t)
+	s.node.WriteSchema(strings.Replace(testSchema, "permission view", "relation parent: doc\npermission inherit = parent->viewer - parent->banned\npermission view", 1))
+	s.install(strings.NewReplacer("doc#banned@user", "doc#parent@doc", ", caveat, context", "").Replace(shopFile))
 	reload := func(rows int) {
 		s.exec(fmt.Sprintf(`TRUNCATE bans; INSERT INTO bans SELECT 'a', i FROM generate_series(1, %d) i`, rows))
 	}
@@ -266,7 +296,7 @@ func TestFollower_DeletesUpToHalfOfAMixedShapeWithoutMarks(t *testing.T) {
 		reload(rows)
 		_, stop = s.follow(FollowerConfig{})
 		s.wantNoToken(FaultMaxDelete)
-		wantStored(t, s.c, numbered("team:a#member@user:%d", 400)...)
+		wantStored(t, s.c, numbered("doc:a#parent@doc:%d", 400)...)
 	}
 }
 

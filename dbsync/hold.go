@@ -69,8 +69,8 @@ const (
 	freeDeletions = 100
 	// strictPercent applies unless one of the others does.
 	strictPercent = 5
-	// mixedPercent applies to shapes that can both grant and deny, such as the link to a parent.
-	mixedPercent = 50
+	// linkPercent applies to links that can both grant and deny, such as a parent that passes on viewers and bans.
+	linkPercent = 50
 	// markedPercent applies to deletions that come from a committed DELETE or UPDATE.
 	markedPercent = 90
 )
@@ -90,16 +90,16 @@ const (
 // A guard decides which deletions of a shape wait. The zero value is the guard of a first comparison.
 type guard struct {
 	trust trust
-	// isMixed selects mixedPercent instead of strictPercent.
-	isMixed bool
+	// isMixedLink selects linkPercent instead of strictPercent.
+	isMixedLink bool
 	// size is the number of tuples that the whole shape had before the change. It may be a lower bound if
 	// that is enough to let the deletions pass. If it is 0, the tuples that were compared count instead.
 	size int
 }
 
 func (g guard) percent() int {
-	if g.isMixed {
-		return mixedPercent
+	if g.isMixedLink {
+		return linkPercent
 	}
 	return strictPercent
 }
@@ -169,7 +169,9 @@ func (r *round) guards(ctx context.Context, comparison *Comparison) (map[tuple.S
 
 // measure returns the guard for a shape with lifted deletions that may grant access, of which unmarked have no mark.
 func (r *round) measure(ctx context.Context, shape tuple.Shape, lifted, unmarked int) (g guard, err error) {
-	g = guard{trust: trustRevocations, isMixed: r.rules.graph.Dependencies().Polarity(shape.Type, shape.Relation) == schema.Mixed}
+	deps := r.rules.graph.Dependencies()
+	isMixed := deps.Polarity(shape.Type, shape.Relation) == schema.Mixed
+	g = guard{trust: trustRevocations, isMixedLink: isMixed && deps.IsLink(shape.Type, shape.Relation)}
 	if !r.hasAllMarks[shape] {
 		unmarked = lifted
 	}

@@ -309,7 +309,7 @@ func (r *round) publish(faults []Fault, differences int) {
 		case fault.Kind == FaultReleased:
 			f.log.Warn("leaving out a relation", "cause", fault.Detail)
 		default:
-			f.log.Error("holding back grants, and continuing with revocations", "cause", fault.Detail)
+			f.log.Error("holding back every change that may grant access, including removals from relations that both grant and deny", "cause", fault.Detail)
 		}
 	}
 	if len(before) > 0 && len(faults) == 0 {

@@ -222,6 +222,13 @@ func (d *Dependencies) Polarity(typ, relation string) Polarity {
 	return Grants
 }
 
+// IsLink reports whether an arrow follows the tuples of a relation, as "parent->view" follows those of "parent".
+func (d *Dependencies) IsLink(typ, relation string) bool {
+	m := member{typ, relation}
+	// Apart from the relation itself, only arrows use its stored tuples.
+	return slices.ContainsFunc(d.usedBy[vertex{member: m, isStored: true}], func(e dependency) bool { return e.to.member != m })
+}
+
 // IsOnlySubtracted reports whether a relation or permission is used, and only to take access away.
 func (d *Dependencies) IsOnlySubtracted(typ, name string) bool {
 	return d.polarity[vertex{member: member{typ, name}}] == Denies

@@ -68,3 +68,26 @@ func TestDependencies_AFirstSchemaGrantsSelf(t *testing.T) {
 		t.Errorf("unsafe are %v, and with the first schema %v", later, first)
 	}
 }
+
+func TestDependencies_IsLink(t *testing.T) {
+	s, err := Parse(`definition user {}
+		definition team { relation member: user }
+		definition doc {
+			relation parent: doc
+			relation owner: team
+			relation viewer: user | team#member
+			relation banned: user
+			permission view = (viewer + parent->view + owner.all(member)) - (banned + parent->banned)
+			permission appeal = banned
+		}`)
+	if err != nil {
+		t.Fatal(err)
+	}
+	d := NewDependencies(s)
+	for name, want := range map[string]bool{"doc#parent": true, "doc#owner": true, "doc#viewer": false, "doc#banned": false, "team#member": false} {
+		typ, relation, _ := strings.Cut(name, "#")
+		if got := d.IsLink(typ, relation); got != want {
+			t.Errorf("%s: got %t, want %t", name, got, want)
+		}
+	}
+}

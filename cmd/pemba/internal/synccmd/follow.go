@@ -31,12 +31,13 @@ credentials are wrong, the sync is bound to another destination, or it is not in
 other failure, the follower retries.
 
 A relation with missing or disabled triggers is compared in full every few seconds. The follower
-holds back grants, and continues with revocations, while a query fails or is blocked, while a row
-that may revoke access cannot be converted to a tuple, while pemba is full, or while deletions
-wait for --max-delete. More than 100 deletions that may grant access are held back if they exceed
-a percentage of the relation: 90% for a committed DELETE, and otherwise, as after TRUNCATE, 5% for
-bans and 50% for relations that both grant and deny. In a relation's first comparison, 5% applies
-to all deletions.`,
+holds back every change that may grant access while a query fails or is blocked, while a row that
+may revoke access cannot be converted to a tuple, while pemba is full, or while deletions wait for
+--max-delete. That includes removals from a relation that both grants and denies, such as a team
+that can be banned. More than 100 deletions that may grant access are held back if they exceed a
+percentage of the relation: 90% for a committed DELETE, and otherwise, as after TRUNCATE, 5%, or
+50% for a link that arrows follow to both grant and deny. In a relation's first comparison, 5%
+applies to all deletions.`,
 		Example: "  pemba sync follow shop --admin-addr :9090",
 		Args:    cli.ExactArgs(1),
 	}, cli.Retrying(f.run))
