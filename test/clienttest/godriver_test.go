@@ -27,6 +27,7 @@ import (
 )
 
 // A goDriver runs the commands with the Go client. The comments of its methods describe the commands of all drivers.
+// The other drivers also have "elapse SECONDS", which advances their monotonic clocks.
 type goDriver struct {
 	filter *client.RowFilter
 	ctx    context.Context

@@ -25,6 +25,9 @@ from ._proxy import proxy_for
 # These bound the pause between two rounds of attempts, in seconds.
 _MIN_BACKOFF, _MAX_BACKOFF = 0.02, 1.0
 
+# How often a client that has failed over probes its home node, in seconds.
+_HOME_PROBE_INTERVAL = 60.0
+
 # The error of an HTTP library would quote a key with other characters.
 _KEY = re.compile(r"[ -~]*[!-~]")
 
@@ -74,8 +77,10 @@ class Transport:
         self.edge = _parse_edge(edge, edge_key, has_secret=bool(edge_key) and insecure is not True, has_tls=edge_tls is not None) if edge else None
         if self.edge and self.edge.node.url.startswith("https:") and tls and not edge_tls:
             raise ValueError("tls applies only to the cluster; also set edge_tls to a context that trusts the edge's certificate")
-        # The index of the node that calls try first. It changes when that node fails.
-        self.preferred = random.randrange(len(urls))
+        # Calls first try the node with the index "preferred". That changes when the node fails, and returns to _home after a successful probe.
+        self.preferred = self._home = random.randrange(len(urls))
+        # The time of the last failover or probe.
+        self.probe_wait_start = 0.0
         self.io = io(tls, edge_tls)
         self.key = key
         # These errors end an attempt. A ValueError or a KeyError means that the response is not a node's JSON.
@@ -154,9 +159,31 @@ class Transport:
             raise PembaError("the key function must return a string that is not empty, and has no line break or other invalid character", "unauthenticated")
         return key
 
+    def _probe_home(self, call: Call, attempt: Attempt) -> None:
+        """If a probe is due, sends a copy of a query to the home node in the background. The client returns there if the copy succeeds in time."""
+        if self.preferred == self._home or attempt.node.is_edge or not call.method.startswith(_QUESTIONS):
+            return
+        now = time.monotonic()
+        # A pickled client may run on a machine whose clock is behind.
+        if abs(now - self.probe_wait_start) < _HOME_PROBE_INTERVAL:
+            return
+        self.probe_wait_start = now
+        # A node that needs more than half of the time would lose to a hedged request.
+        copy = Attempt(self.nodes[self._home], attempt.path, attempt.headers, attempt.body, (now + attempt.deadline) / 2, attempt.is_stream)
+
+        async def probe() -> None:
+            outcome = await self._ask(replace(call), copy)
+            if outcome.response:
+                outcome.response.close()
+            if outcome.error is None:
+                self.preferred = self._home
+
+        self.io.spawn(probe())
+
     async def _race(self, rounds: "_Rounds", first: Attempt) -> Outcome:
         """Makes an attempt. After half of its time, a call that is safe to repeat is hedged."""
         call = rounds.call
+        self._probe_home(call, first)
         if call.repeat != "until_timeout" or first.node.is_edge or len(self.nodes) == 1:
             return await self._ask(call, first)
         hedges: list[Hedge] = []
@@ -315,6 +342,7 @@ class _Rounds:
         """Leaves the current node, also for later calls."""
         if self._transport.preferred == self._index:
             self._transport.preferred = index
+            self._transport.probe_wait_start = time.monotonic()
         self._index = index
 
     def attempt_deadline(self) -> float:

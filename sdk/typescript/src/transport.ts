@@ -11,6 +11,9 @@ const USER_AGENT = `pemba-typescript/${VERSION}`;
 const MIN_BACKOFF_MS = 20;
 const MAX_BACKOFF_MS = 1000;
 
+/** How often a client that has failed over probes its home node. */
+const HOME_PROBE_INTERVAL_MS = 60_000;
+
 /** Limits the first attempt of a call on the edge. */
 const EDGE_WAIT_MS = 1000;
 
@@ -76,8 +79,11 @@ type Outcome<T> = { readonly attempt: Attempt } & ({ readonly value: T; readonly
 export class Transport {
   readonly #key: Key | undefined;
   readonly nodes: readonly Node[];
-  /** The index of the node that calls try first. It changes when that node fails. */
+  /** The index of the node that calls try first. It changes when that node fails, and returns to #home after a successful probe. */
   preferred: number;
+  readonly #home: number;
+  /** The time of the last failover or probe. */
+  probeWaitStart = 0;
   readonly edge: Edge | undefined;
 
   constructor(urls: readonly string[], key: Key | undefined, insecure: boolean, send: Send, { url: edge, key: edgeKey, send: sendToEdge }: EdgeConfig) {
@@ -89,7 +95,7 @@ export class Transport {
     if (edge && typeof edge !== "string") throw new TypeError(`edge must be one URL, such as "http://127.0.0.1:50051"`);
     this.edge = edge ? new Edge({ ...parseNode(edge, Boolean(edgeKey) && !insecure, sendToEdge), isEdge: true }, edgeKey) : undefined;
     this.nodes = urls.map((url) => parseNode(url, Boolean(key) && !insecure, send));
-    this.preferred = Math.floor(Math.random() * urls.length);
+    this.preferred = this.#home = Math.floor(Math.random() * urls.length);
     this.#key = key;
   }
 
@@ -119,6 +125,20 @@ export class Transport {
       if (!outcome.error) return outcome.value;
       await rounds.retry(outcome.error);
     }
+  }
+
+  /** If a probe is due, sends a copy of a query to the home node in the background. The client returns there if the copy succeeds in time. */
+  probeHome(call: Call, ask: Ask<unknown>): void {
+    if (this.preferred === this.#home || !call.method.startsWith(QUESTIONS)) return;
+    const now = performance.now();
+    if (now - this.probeWaitStart < HOME_PROBE_INTERVAL_MS || now >= call.deadline) return;
+    this.probeWaitStart = now;
+    // A node that needs more than half of the time would lose to a hedged request.
+    const copy = new Attempt({ ...call, signal: undefined }, this.nodes[this.#home]!, (call.deadline - now) / 2);
+    void copy.run(ask).then(({ error }) => {
+      copy.end();
+      if (!error) this.preferred = this.#home;
+    });
   }
 
   /**
@@ -460,6 +480,7 @@ class Rounds {
       const shareMs = Math.min(remainingMs / 2, this.#edgeFailures > 0 ? Infinity : EDGE_WAIT_MS);
       return new Attempt(call, this.#edge.node, this.#turn === "edge" && !this.#hasEdgeRefused ? shareMs : remainingMs).run(ask);
     }
+    this.transport.probeHome(call, ask);
     const index = this.#index;
     if (nodes.length === 1 || call.repeat) return new Attempt(call, nodes[index]!, remainingMs).run(ask);
     let hedge: Hedge<T> | undefined;
@@ -478,7 +499,10 @@ class Rounds {
 
   /** Leaves the current node, also for later calls. */
   #moveTo(index: number): void {
-    if (this.transport.preferred === this.#index) this.transport.preferred = index;
+    if (this.transport.preferred === this.#index) {
+      this.transport.preferred = index;
+      this.transport.probeWaitStart = performance.now();
+    }
     this.#index = index;
   }
 

@@ -153,6 +153,11 @@ const commands = {
     Date.now = () => new Date().getTime() + 1000 * seconds;
     return "ok";
   },
+  elapse(seconds) {
+    const now = performance.now.bind(performance);
+    performance.now = () => now() + 1000 * seconds;
+    return "ok";
+  },
   newest(...recorded) {
     const tokens = new WriteTokens();
     for (const token of recorded) tokens.record("tenant", token);

@@ -217,6 +217,11 @@ class Driver:
         time.time = lambda: real_time() + int(seconds)
         return "ok"
 
+    def elapse(self, seconds):
+        monotonic = time.monotonic
+        time.monotonic = lambda: monotonic() + int(seconds)
+        return "ok"
+
     def newest(self, *recorded):
         tokens = WriteTokens()
         for token in recorded:
