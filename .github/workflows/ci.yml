@@ -10,7 +10,10 @@ jobs:
     name: ${{ matrix.target }}
     runs-on: ubuntu-latest
     # .ci/run installs Debian's packages.
-    container: golang:1.26-trixie
+    container:
+      image: golang:1.26-trixie
+      # The fault tests create network namespaces and mount loop devices.
+      options: --privileged --volume /dev:/dev
     timeout-minutes: 60
     strategy:
       fail-fast: false

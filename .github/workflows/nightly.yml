@@ -10,7 +10,10 @@ jobs:
   nightly:
     name: make ${{ matrix.target }}
     runs-on: ubuntu-latest
-    container: golang:1.26-trixie
+    container:
+      image: golang:1.26-trixie
+      # The fault tests create network namespaces and mount loop devices.
+      options: --privileged --volume /dev:/dev
     timeout-minutes: 180
     strategy:
       fail-fast: false
@@ -38,14 +41,15 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
+      - run: apt-get update && apt-get install -y --no-install-recommends e2fsprogs iproute2 mount
       - if: startsWith(matrix.target, 'sim ') || endsWith(matrix.target, 'trial') || matrix.target == 'rehearsal' || matrix.target == 'upgrade-test'
-        run: apt-get update && apt-get install -y --no-install-recommends haproxy pgbouncer postgresql procps
+        run: apt-get install -y --no-install-recommends haproxy pgbouncer postgresql procps
       - if: endsWith(matrix.target, 'row-filters') || endsWith(matrix.target, 'clients-newest')
         run: >-
-          apt-get update && apt-get install -y --no-install-recommends mariadb-server-core postgresql procps
+          apt-get install -y --no-install-recommends mariadb-server-core postgresql procps
           python3-aiohttp python3-django python3-pip python3-psycopg2 python3-pymysql python3-sqlalchemy python3-urllib3
       - if: endsWith(matrix.target, 'code-server')
-        run: apt-get update && apt-get install -y --no-install-recommends chromium
+        run: apt-get install -y --no-install-recommends chromium
       - if: endsWith(matrix.target, 'clients-newest') || endsWith(matrix.target, 'code-server')
         uses: mamba-org/setup-micromamba@v2
         with:

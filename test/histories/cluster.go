@@ -29,11 +29,10 @@ type setup struct {
 	nodes   int
 	// expect is the value of --bootstrap-expect. The default is the number of nodes.
 	expect int
-	// cut gives each node its own network, so that nodes can be cut off from each other. It is
-	// ignored if this process may not create network namespaces.
+	// cut gives each node its own network, so that nodes can be cut off from each other.
 	cut bool
-	// disk is the size in bytes of a separate file system for each node. If it is zero, or if this
-	// process may not mount file systems, the nodes use plain directories.
+	// disk is the size in bytes of a separate file system for each node, and needs cut. If it is zero,
+	// the nodes use plain directories.
 	disk int64
 	// retention is the value of --history-retention. Zero selects the server's default.
 	retention time.Duration
@@ -47,6 +46,18 @@ type setup struct {
 
 // usesRaft reports whether the nodes keep their log themselves, and not in a database.
 func (s setup) usesRaft() bool { return len(s.databases) == 0 }
+
+// available returns s without the networks and disks that this process cannot create. If it has removed
+// any, missing says why.
+func (s setup) available() (_ setup, missing error) {
+	switch {
+	case canCut(s) && canUnshare() != nil:
+		s.cut, missing = false, canUnshare()
+	case hasDisks(s) && canMount() != nil:
+		s.disk, missing = 0, canMount()
+	}
+	return s, missing
+}
 
 // cluster is a set of node processes on this machine. Call close to end them.
 type cluster struct {
@@ -64,11 +75,13 @@ type cluster struct {
 	hasRemoved atomic.Bool
 }
 
-// launch starts a cluster and waits until all nodes are ready.
+// launch starts a cluster with what is available of s, and waits until all nodes are ready. A test that
+// injects faults must call plan.checkFaults first.
 func launch(ctx context.Context, dir string, s setup) (*cluster, error) {
+	s, _ = s.available()
 	c := &cluster{setup: s, dir: dir}
 	var err error
-	if s.cut && s.nodes > 1 && canUnshare() == nil {
+	if canCut(s) {
 		c.net, err = newSwitchedNetwork(s.nodes)
 	} else {
 		c.net, err = newLoopbackNetwork(s.nodes)
@@ -106,7 +119,7 @@ func (c *cluster) prepare(index int) error {
 			return err
 		}
 	}
-	if c.hasDisks() {
+	if hasDisks(c.setup) {
 		if err := n.makeDisk(c.disk); err != nil {
 			return err
 		}
@@ -121,9 +134,6 @@ func (c *cluster) prepare(index int) error {
 	c.conns = append(c.conns, conn)
 	return nil
 }
-
-// hasDisks reports whether each node has its own disk.
-func (c *cluster) hasDisks() bool { return c.disk > 0 && c.net.canCut() && canMount() == nil }
 
 // address returns a listen address for a node. If each node has its own network, the address is
 // ip:port. Otherwise it is a free loopback address.

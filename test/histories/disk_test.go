@@ -12,9 +12,7 @@ import (
 // TestDisk_LosesPower checks that synced data survives a simulated power loss, and that writes to a
 // full disk fail.
 func TestDisk_LosesPower(t *testing.T) {
-	if err := canMount(); err != nil {
-		t.Skip(err)
-	}
+	requireFault(t, canMount)
 	s, err := newSandbox("", syscall.CLONE_NEWNS)
 	if err != nil {
 		t.Fatal(err)

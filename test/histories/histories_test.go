@@ -4,6 +4,7 @@ package histories
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -28,9 +29,7 @@ func runPlan(t *testing.T, p plan) {
 	p.logf = t.Logf
 	t.Logf("seed %d: %d nodes, with fault hooks: %v, own disks: %v, horizon: %v, rapid: %v", p.seed, p.nodes, p.program.faulty, p.disk > 0, p.retention, p.rapid)
 	findings, err := p.execute(t.Context(), t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
+	stopOnError(t, err)
 	for _, f := range findings {
 		t.Errorf("seed %d: %s", p.seed, f)
 	}
@@ -84,6 +83,8 @@ func TestHistory_Cluster(t *testing.T) {
 		runPlan(t, plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed, length: 6 * time.Second})
 		return
 	}
+	// Without this, rounds that end at once would repeat until the time is over.
+	stopOnError(t, plan{setup: setup{nodes: 3, cut: true, disk: 192 << 20}}.checkFaults())
 	// Build both programs first, so that the build does not count as time of the run.
 	buildProgram(t, false)
 	buildProgram(t, true)
@@ -119,15 +120,20 @@ func TestHistory_Leadership(t *testing.T) {
 	if length == 0 {
 		t.Skip("takes a minute; set PEMBA_SIM")
 	}
-	p := plan{setup: setup{program: buildProgram(t, false), cut: true}, length: min(length, roundTime), faults: []string{
+	p := plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, length: min(length, roundTime), faults: []string{
 		"kill", "kill the leader", "restart the leader", "suspend", "suspend the leader", "transfer", "demote", "demote the leader", "torn log",
 		"cut off the leader", "cut incoming", "cut incoming of the leader", "cut outgoing", "cut outgoing of the leader", "cut one pair",
-		"split", "split with a bridge", "reject all at the leader", "reject most at the leader", "reject one at the leader",
+		"reject all at the leader", "reject one at the leader",
 	}}
+	stopOnError(t, p.checkFaults())
 	end := time.Now().Add(length)
 	for p.seed = seed; p.seed == seed || time.Now().Before(end); p.seed++ {
 		p.nodes, p.rapid = 3+2*int(p.seed%2), p.seed%4 >= 2
-		t.Run("round", func(t *testing.T) { runPlan(t, p) })
+		round := p
+		if canSplit(p.setup) {
+			round.faults = slices.Concat(p.faults, []string{"split", "split with a bridge", "reject most at the leader"})
+		}
+		t.Run("round", func(t *testing.T) { runPlan(t, round) })
 	}
 }
 
@@ -153,9 +159,6 @@ func TestHistory_Staleness(t *testing.T) {
 	}
 	p := plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed,
 		length: max(time.Minute, length/4), faults: []string{"freeze", "freeze the leader"}, askConstantly: true}
-	if err := canUnshare(); err != nil {
-		t.Skip(err)
-	}
 	runPlan(t, p)
 }
 
@@ -174,9 +177,6 @@ func TestHistory_LostLeader(t *testing.T) {
 	seed, length := simulation(t)
 	if length == 0 {
 		t.Skip("takes a minute; set PEMBA_SIM")
-	}
-	if err := canUnshare(); err != nil {
-		t.Skip(err)
 	}
 	runPlan(t, plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed,
 		length: max(time.Minute, length/4), faults: []string{"cut one from the leader"}, checkWatchDelay: true})

@@ -29,6 +29,7 @@ func TestHistory_IAM(t *testing.T) {
 }
 
 func (r *iamRun) execute(t *testing.T) {
+	stopOnError(t, r.checkFaults())
 	ctx := t.Context()
 	var err error
 	if r.cluster, err = launch(ctx, t.TempDir(), r.setup); err != nil {

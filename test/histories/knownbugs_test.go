@@ -79,9 +79,6 @@ func TestHistory_CatchesBug(t *testing.T) {
 				seed: seed, length: cmp.Or(b.length, 8*time.Second), faults: b.faults,
 				askConstantly: b.askConstantly, checkWatchDelay: b.checkWatchDelay, logf: t.Logf, quiet: true,
 			}
-			if b.disk > 0 && canMount() != nil {
-				t.Skip(canMount())
-			}
 			p.catch(t, b)
 		})
 	}
@@ -94,9 +91,7 @@ func (p plan) catch(t *testing.T, b knownBug) {
 	began := time.Now()
 	for ; time.Since(began) < b.timeout; p.seed++ {
 		findings, err := p.execute(t.Context(), t.TempDir())
-		if err != nil {
-			t.Fatal(err)
-		}
+		stopOnError(t, err)
 		for _, f := range findings {
 			if slices.ContainsFunc(b.symptoms, func(sign string) bool { return strings.Contains(f, sign) }) {
 				t.Logf("caught after %v, seed %d: %d findings, one is: %s", time.Since(began).Round(time.Second), p.seed, len(findings), f)

@@ -29,8 +29,8 @@ type nemesis struct {
 // A fault is one kind of failure that a nemesis can inject.
 type fault struct {
 	name string
-	// possible reports whether a cluster supports the fault. If it is nil, every cluster does.
-	possible func(*cluster) bool
+	// possible reports whether a setup supports the fault. If it is nil, every setup does.
+	possible func(setup) bool
 	// inject causes the fault on a node, lets it last for a while and then undoes it, so that the
 	// cluster can recover by itself.
 	inject func(*nemesis, context.Context, *node) error
@@ -90,13 +90,13 @@ var faults = []fault{
 	{name: "leap of both clocks of the leader", inject: (*nemesis).leapClocks, leader: true, possible: canLeap, net: true, byNameOnly: true},
 	{name: "sync error", inject: (*nemesis).breakDisk, possible: hasFaultHooks},
 	{name: "sync error of the leader", inject: (*nemesis).breakDisk, leader: true, possible: hasFaultHooks},
-	{name: "full disk", inject: (*nemesis).fillDisk, possible: (*cluster).hasDisks},
-	{name: "full disk of the leader", inject: (*nemesis).fillDisk, leader: true, possible: (*cluster).hasDisks},
-	{name: "full disks", inject: (*nemesis).fillAllDisks, possible: (*cluster).hasDisks, byNameOnly: true},
-	{name: "broken disk", inject: (*nemesis).breakFiles, possible: (*cluster).hasDisks},
-	{name: "broken disk of the leader", inject: (*nemesis).breakFiles, leader: true, possible: (*cluster).hasDisks},
-	{name: "power loss", inject: (*nemesis).losePower, possible: (*cluster).hasDisks},
-	{name: "power loss of all", inject: (*nemesis).losePowerOfAll, possible: (*cluster).hasDisks},
+	{name: "full disk", inject: (*nemesis).fillDisk, possible: hasDisks},
+	{name: "full disk of the leader", inject: (*nemesis).fillDisk, leader: true, possible: hasDisks},
+	{name: "full disks", inject: (*nemesis).fillAllDisks, possible: hasDisks, byNameOnly: true},
+	{name: "broken disk", inject: (*nemesis).breakFiles, possible: hasDisks},
+	{name: "broken disk of the leader", inject: (*nemesis).breakFiles, leader: true, possible: hasDisks},
+	{name: "power loss", inject: (*nemesis).losePower, possible: hasDisks},
+	{name: "power loss of all", inject: (*nemesis).losePowerOfAll, possible: hasDisks},
 	{name: "damaged log", inject: (*nemesis).damageLog, possible: canJoin},
 	{name: "damaged log of the leader", inject: (*nemesis).damageLog, leader: true, possible: canJoin},
 	{name: "damaged pages of the leader", inject: (*nemesis).damagePages, leader: true, possible: canJoin},
@@ -120,21 +120,49 @@ var faults = []fault{
 	{name: "freeze the leader", inject: (*nemesis).freeze, leader: true, possible: canCut, byNameOnly: true},
 }
 
-func canCut(c *cluster) bool        { return c.net.canCut() }
-func canSplit(c *cluster) bool      { return c.net.canCut() && len(c.nodes) > 3 }
-func hasFaultHooks(c *cluster) bool { return c.program.faulty }
-func canLeap(c *cluster) bool       { return hasFaultHooks(c) && canJoin(c) }
-func canJoin(c *cluster) bool       { return len(c.nodes) >= 3 }
+func canCut(s setup) bool        { return s.cut && s.nodes > 1 }
+func canSplit(s setup) bool      { return s.cut && s.nodes > 3 }
+func hasDisks(s setup) bool      { return canCut(s) && s.disk > 0 }
+func hasFaultHooks(s setup) bool { return s.program.faulty }
+func canLeap(s setup) bool       { return hasFaultHooks(s) && canJoin(s) }
+func canJoin(s setup) bool       { return s.nodes >= 3 }
 
-// selectFaults returns the named faults that c supports. Without names, it returns all faults that
-// c supports, except those marked byNameOnly.
-func selectFaults(c *cluster, names ...string) []fault {
+// selectFaults returns the faults to inject into c; see supportedFaults.
+func selectFaults(c *cluster, names ...string) []fault { return c.supportedFaults(names) }
+
+// supportedFaults returns the named faults that s supports. Without names, it returns all faults that
+// s supports, except those marked byNameOnly.
+func (s setup) supportedFaults(names []string) []fault {
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
 		if len(names) == 0 && f.byNameOnly || len(names) > 0 && !slices.Contains(names, f.name) {
 			return true
 		}
-		return f.possible != nil && !f.possible(c)
+		return f.possible != nil && !f.possible(s)
 	})
+}
+
+// errUnavailable means that this process lacks the privileges or the programs for a fault.
+var errUnavailable = errors.New("a fault is unavailable")
+
+// checkFaults returns an error unless all faults of p can be injected. It wraps errUnavailable if the
+// cause is this machine, and not a mistake in p.
+func (p plan) checkFaults() error {
+	if p.steps != nil {
+		return nil
+	}
+	wanted := p.supportedFaults(p.faults)
+	for _, name := range p.faults {
+		if !slices.ContainsFunc(wanted, func(f fault) bool { return f.name == name }) {
+			return fmt.Errorf("the fault %q does not exist, or the test's setup does not support it", name)
+		}
+	}
+	available, why := p.available()
+	for _, f := range wanted {
+		if f.possible != nil && !f.possible(available) {
+			return fmt.Errorf("%w: %s: %w", errUnavailable, f.name, why)
+		}
+	}
+	return nil
 }
 
 // injectFaults injects random faults from some, one at a time, until ctx ends. It undoes the last

@@ -36,7 +36,7 @@ definition doc {
 )
 
 // canOutvote reports whether the other nodes are a majority against one that has wrong data.
-func canOutvote(c *cluster) bool { return hasFaultHooks(c) && len(c.nodes) >= 3 }
+func canOutvote(s setup) bool { return hasFaultHooks(s) && s.nodes >= 3 }
 
 func (m *nemesis) flipData(ctx context.Context, n *node) error  { return m.flipBit(ctx, n, "data") }
 func (m *nemesis) flipIndex(ctx context.Context, n *node) error { return m.flipBit(ctx, n, "index") }

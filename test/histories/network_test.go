@@ -14,9 +14,7 @@ import (
 // TestNetwork_CutIsOneWay checks that a cut interrupts an established connection in only one
 // direction, and that the dropped data arrives after the network has healed.
 func TestNetwork_CutIsOneWay(t *testing.T) {
-	if err := canUnshare(); err != nil {
-		t.Skip(err)
-	}
+	requireFault(t, canUnshare)
 	w, err := newSwitchedNetwork(2)
 	if err != nil {
 		t.Fatal(err)
@@ -63,9 +61,7 @@ func TestNetwork_CutIsOneWay(t *testing.T) {
 }
 
 func TestNetwork_RejectRefusesConnections(t *testing.T) {
-	if err := canUnshare(); err != nil {
-		t.Skip(err)
-	}
+	requireFault(t, canUnshare)
 	w, err := newSwitchedNetwork(2)
 	if err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ type plan struct {
 	seed uint64
 	// length is how long the clients work while faults are injected.
 	length time.Duration
-	// faults names the faults to inject. If it is empty, all faults that the cluster supports are used.
+	// faults names the faults to inject. If it is empty, all faults that the setup supports are used.
 	faults []string
 	// edges is the number of edges that follow the cluster, and have faults of their own.
 	edges int
@@ -67,6 +67,9 @@ type run struct {
 // execute launches a cluster in dir, runs the clients and faults of p, and returns a description of
 // each broken guarantee. It returns an error if the run could not be started.
 func (p plan) execute(ctx context.Context, dir string) (findings []string, err error) {
+	if err := p.checkFaults(); err != nil {
+		return nil, err
+	}
 	r := &run{plan: p, history: &history{began: time.Now()}}
 	r.cluster, err = launch(ctx, dir, p.setup)
 	if err != nil {
