@@ -19,7 +19,7 @@ jobs:
       fail-fast: false
       matrix:
         # Together, these are "make test" and "make ci". A test in test/lint compares this list with the Makefile.
-        target: [test, integration, test-long, bench-once, lint, race]
+        target: [test, integration, test-long, lint, race]
     env:
       GOCACHE: /tmp/go/build
       GOMODCACHE: /tmp/go/modules
@@ -32,7 +32,7 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
-      # The integration tests install Neovim, and more versions of Node.js and Python, from conda-forge.
+      # The integration tests install more versions of Node.js and Python, from conda-forge.
       - if: matrix.target == 'integration'
         uses: mamba-org/setup-micromamba@v2
         with:

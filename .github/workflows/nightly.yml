@@ -20,18 +20,26 @@ jobs:
       matrix:
         target:
           - test-all
+          - race-long
+          - bench-once
           - sim TIME=30m
           - sim-cluster TIME=10m
           - fuzz FUZZTIME=1m
           - vulncheck
           - rehearsal
           - upgrade-test
+          - integration ONLY=alerts
+          - integration ONLY=app
           - integration ONLY=clients-newest
           - integration ONLY=code-server
+          - integration ONLY=modules
+          - integration ONLY=neovim
           - integration ONLY=openfga
           - integration ONLY=row-filters
           - integration ONLY=sdk-v1
+          - integration ONLY=site
           - integration ONLY=trial
+          - integration ONLY=vscode
           - integration ONLY=zed
     steps:
       - uses: actions/checkout@v5
@@ -41,21 +49,15 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 22
-      - run: apt-get update && apt-get install -y --no-install-recommends e2fsprogs iproute2 mount
-      - if: startsWith(matrix.target, 'sim ') || endsWith(matrix.target, 'trial') || matrix.target == 'rehearsal' || matrix.target == 'upgrade-test'
-        run: apt-get install -y --no-install-recommends haproxy pgbouncer postgresql procps
-      - if: endsWith(matrix.target, 'row-filters') || endsWith(matrix.target, 'clients-newest')
-        run: >-
-          apt-get install -y --no-install-recommends mariadb-server-core postgresql procps
-          python3-aiohttp python3-django python3-pip python3-psycopg2 python3-pymysql python3-sqlalchemy python3-urllib3
-      - if: endsWith(matrix.target, 'code-server')
-        run: apt-get install -y --no-install-recommends chromium
-      - if: endsWith(matrix.target, 'clients-newest') || endsWith(matrix.target, 'code-server')
+      - if: endsWith(matrix.target, 'row-filters')
+        run: apt-get update && apt-get install -y --no-install-recommends mariadb-server-core python3-pymysql
+      - if: endsWith(matrix.target, 'clients-newest') || endsWith(matrix.target, 'code-server') || endsWith(matrix.target, 'neovim')
         uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - run: make ${{ matrix.target }}
+      # .ci/run installs the other programs.
+      - run: .ci/run ${{ matrix.target }}
       # The fuzzer saves an input that fails in the package's test data.
       - if: failure() && startsWith(matrix.target, 'fuzz')
         uses: actions/upload-artifact@v6

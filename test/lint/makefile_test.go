@@ -71,6 +71,17 @@ func TestWorkflow_HasAJobForEachStepOfCI(t *testing.T) {
 	}
 }
 
+// An integration suite that CI skips would never run if the nightly workflow forgot it, too.
+func TestWorkflow_RunsEachNightlySuite(t *testing.T) {
+	workflow := read(t, ".github/workflows/nightly.yml")
+	suites := regexp.MustCompile(`(?m)^NIGHTLY_INTEGRATION := (.*)`).FindStringSubmatch(read(t, "Makefile"))[1]
+	for suite := range strings.FieldsSeq(suites) {
+		if !strings.Contains(workflow, "- integration ONLY="+suite+"\n") {
+			t.Errorf("nightly.yml has no job for the integration suite %q", suite)
+		}
+	}
+}
+
 func TestDependabot_WatchesEveryModuleAndPackage(t *testing.T) {
 	config := read(t, ".github/dependabot.yml")
 	sources(t, func(file string) {
