@@ -33,8 +33,7 @@ type RowFilterRequest struct {
 	Columns []string
 	Within  *graph.ColumnValues
 	// Limit is the maximum number of values in the filter. The default is 10,000.
-	Limit    int
-	Superset bool
+	Limit int
 }
 
 // A RowFilter is a predicate for an application's database.
@@ -70,7 +69,7 @@ func (tn *Tenant) RowFilter(ctx context.Context, r RowFilterRequest) (_ *RowFilt
 		Type: r.Type, Permission: r.Permission, Subjects: []tuple.Subject{r.Subject},
 		Context: r.Context, Contextual: r.Contextual, Now: ev.Time, Limits: tn.service.opts.Limits, Scheduler: &t,
 	}
-	options := graph.FilterOptions{Columns: r.Columns, Single: ev.view.SingleRelations(), Within: r.Within, Limit: r.Limit, Superset: r.Superset}
+	options := graph.FilterOptions{Columns: r.Columns, Single: ev.view.SingleRelations(), Within: r.Within, Limit: r.Limit}
 	filter, cost, err := ev.graph.RowFilter(ctx, ev.view, &q, options)
 	entry.Reads = cost.Reads
 	if err != nil {

@@ -42,7 +42,7 @@ type Config struct {
 	Insecure bool
 
 	// Edge is the HOST:PORT of an edge, which is a read-only node such as a sidecar. Checks, lists of objects,
-	// subjects and permissions, searches and explanations ask it first. They turn to the cluster if the edge says
+	// subjects and permissions, row filters and explanations ask it first. They turn to the cluster if the edge says
 	// so, is stale or not ready, or has not answered within a second or half of the remaining time. Its other
 	// refusals are final. A list that the edge has begun cannot continue on the cluster. All other calls go to
 	// the cluster.

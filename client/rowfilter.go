@@ -35,9 +35,6 @@ type RowFilterRequest struct {
 	Contextual     []tuple.Tuple
 	ContextualOnly string
 	Consistency    Consistency
-
-	// superset lets the filter match denied rows. Only Search sets it, because it checks every row.
-	superset bool
 }
 
 // Within selects the rows that have one of the IDs in a Column. The column must be in the request's Columns, and a
@@ -128,7 +125,7 @@ func (in Internal) RowFilterMessage(r RowFilterRequest) (*pb.RowFilterRequest, e
 	m := &pb.RowFilterRequest{
 		Tenant: in.client.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: tuplepb.Subject(r.Subject),
 		ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly,
-		Columns: columns, Limit: uint32(min(r.Limit, math.MaxInt32)), Superset: r.superset,
+		Columns: columns, Limit: uint32(min(r.Limit, math.MaxInt32)),
 	}
 	if r.Within != nil {
 		m.Within = &pb.ColumnValues{Column: r.Within.Column, Ids: r.Within.IDs}
@@ -282,9 +279,26 @@ func CheckPage[Row any](ctx context.Context, f *RowFilter, rows []Row, id func(R
 	if r.Consistency.mode != latest {
 		r.Consistency = AtLeast(f.Token)
 	}
-	page := SearchPage[Row]{Rows: make([]Row, 0, len(rows))}
-	if _, err := page.fill(ctx, f.checker, &r, rows, id, len(rows)); err != nil {
-		return nil, err
+	batch := BatchRequest{Tenant: r.Tenant, Contextual: r.Contextual, ContextualOnly: r.ContextualOnly, Consistency: r.Consistency}
+	checked := make([]Row, 0, len(rows))
+	for _, row := range rows {
+		if object := (tuple.Object{Type: r.Type, ID: id(row)}); tuple.ValidID(object.ID) {
+			checked = append(checked, row)
+			batch.Questions = append(batch.Questions, Question{Object: object, Permission: r.Permission, Subject: r.Subject, Context: r.Context})
+		}
 	}
-	return page.Rows, nil
+	answer, err := f.checker.BatchCheck(ctx, batch)
+	if err != nil {
+		return nil, fmt.Errorf("check rows: %w", err)
+	}
+	allowed := checked[:0]
+	for i, result := range answer.Results {
+		if result.Err != nil {
+			return nil, fmt.Errorf("check %s: %w", batch.Questions[i].Object, result.Err)
+		}
+		if result.Allowed() {
+			allowed = append(allowed, checked[i])
+		}
+	}
+	return allowed, nil
 }

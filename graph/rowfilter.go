@@ -20,9 +20,6 @@ type FilterOptions struct {
 	Within *ColumnValues
 	// Limit is the maximum number of values in the filter. It must be positive.
 	Limit int
-	// Superset lets the filter match denied rows, too. Columns may then have caveats and expiries. Rows that cannot be decided
-	// match instead of causing an error, and so do conditional rows unless there are too many for Limit.
-	Superset bool
 }
 
 // ColumnValues is a list of values of one column.
@@ -80,7 +77,7 @@ func (g *Graph) RowFilter(ctx context.Context, v store.View, q *ObjectsQuestion,
 	if err != nil {
 		return RowFilter{}, Cost{}, err
 	}
-	b := &filterBuilder{list: list{r: r}, filterColumns: columns, limit: o.Limit, isSuperset: o.Superset, keepsConditional: o.Superset}
+	b := &filterBuilder{list: list{r: r}, filterColumns: columns, limit: o.Limit}
 	b.begin(ctx, g, v, nil, selection{})
 	filter, err := b.build()
 	a, aborted := b.end(&b.valueDecider, &b.rowDecider)
@@ -99,11 +96,7 @@ type filterBuilder struct {
 	// list accounts for all reads and memory. Once rows.err is set, every result of the builder is invalid.
 	list
 	filterColumns
-	limit      int
-	isSuperset bool
-	// keepsConditional is set while a superset includes conditional grants. conditionalRows estimates the rows that they add.
-	keepsConditional bool
-	conditionalRows  int
+	limit int
 
 	// valueDecider checks the values of columns, and rowDecider checks rows.
 	valueDecider, rowDecider decider
@@ -123,64 +116,42 @@ type filterPlan struct {
 	// hasBans is set if base may match a row that the filter must not match.
 	hasBans  bool
 	fallback string
-	// granted holds the rows that the last attempt has added to base.
-	granted []store.ObjectID
 }
 
-// build returns the first filter that fits. A superset becomes coarser before it fails.
+// build returns a filter that uses the columns if possible, and a plain list of IDs otherwise.
 func (b *filterBuilder) build() (RowFilter, error) {
 	if b.within.isFalse() {
 		return RowFilter{Predicate: b.within}, nil
 	}
-	filter, plans, err := b.buildWithIDs()
-	if isTooLarge(err) && b.conditionalRows > 0 || err == nil && b.conditionalRows > b.limit {
-		b.keepsConditional = false
-		filter, plans, err = b.buildWithIDs()
-	}
-	if !isTooLarge(err) || !b.isSuperset {
-		return filter, err
-	}
-	for _, plan := range plans {
-		for columns := b.columnsBySelectivity(plan.granted); len(columns) > 0; columns = columns[1:] {
-			if filter, err := b.complete(plan, columns); !isTooLarge(err) {
-				return filter, err
-			}
-		}
-	}
-	return RowFilter{}, err
-}
-
-func isTooLarge(err error) bool { return errors.As(err, new(*FilterSizeError)) }
-
-// buildWithIDs tries the columns and then the plain list. If both are too large, it also returns their plans.
-func (b *filterBuilder) buildWithIDs() (_ RowFilter, tried []*filterPlan, _ error) {
 	plan, cause := b.planWithColumns()
 	if cause == nil {
-		filter, err := b.complete(plan, nil)
+		filter, err := b.complete(plan)
 		if !isTooLarge(err) || plan.base.isFalse() {
 			// Without a base, this was the plain list already.
-			return filter, []*filterPlan{plan}, err
+			return filter, err
 		}
-		tried, cause = append(tried, plan), err
+		cause = err
 	}
 	if b.rows.hasEnded() {
-		return RowFilter{}, nil, b.rows.err
+		return RowFilter{}, b.rows.err
 	}
 	// A value that cannot be decided need not affect any row. If it does, the plain list fails too.
 	plain := &filterPlan{base: constantPredicate(false), fallback: "a value of a column could not be decided"}
 	if isTooLarge(cause) || errors.As(cause, new(expansionError)) {
 		plain.fallback = cause.Error()
 	}
-	plain.suspects = b.suspectsOf(&formula{literal: programLiteral(b.r.Program, false)})
-	filter, err := b.complete(plain, nil)
+	plain.suspects = b.suspectsOf(&formula{literal: literal{shape: -1, target: b.r.Program}})
+	filter, err := b.complete(plain)
 	if tooLarge, ok := errors.AsType[*FilterSizeError](err); ok {
 		tooLarge.Fallback = plain.fallback
 		if isTooLarge(cause) {
 			err = cause
 		}
 	}
-	return filter, append(tried, plain), err
+	return filter, err
 }
+
+func isTooLarge(err error) bool { return errors.As(err, new(*FilterSizeError)) }
 
 // planWithColumns expands the permission, and solves it for a row that has no other tuples than its columns.
 func (b *filterBuilder) planWithColumns() (*filterPlan, error) {
@@ -202,27 +173,10 @@ func (b *filterBuilder) planWithColumns() (*filterPlan, error) {
 	return &filterPlan{base: base, suspects: b.suspectsOf(root), hasBans: e.hasBans}, nil
 }
 
-// counts reports whether the result of a check puts an ID into the list of a grant, or of a ban. A conditional grant
-// gives no access, but a conditional ban removes it. It returns err unless the filter is a superset.
-func (b *filterBuilder) counts(d Decision, err error, isBan bool) (bool, error) {
-	switch {
-	case err != nil && b.isSuperset:
-		return true, nil
-	case err != nil:
-		return false, err
-	case d == Conditional && b.keepsConditional:
-		b.conditionalRows++
-		return true, nil
-	}
-	return d == Allowed || d == Conditional && isBan, nil
-}
-
-// valueCounts is like counts for one value of the column of l, which stands for all rows that have it.
-func (b *filterBuilder) valueCounts(l literal, value Listed) (bool, error) {
-	if b.keepsConditional && value.Decision == Conditional {
-		b.conditionalRows += b.estimateRows(l.column, value.ID)
-	}
-	return b.counts(value.Decision, value.Err, l.isNegated)
+// counts reports whether a decision puts an ID into the list of a grant, or of a ban. A conditional grant gives no access,
+// but a conditional ban removes it.
+func (b *filterBuilder) counts(d Decision, isBan bool) bool {
+	return d == Allowed || d == Conditional && isBan
 }
 
 // keep accounts for the memory of an ID, including its copies in predicates.

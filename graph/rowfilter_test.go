@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/store"
-	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func predicateText(p Predicate) string {
@@ -105,81 +104,6 @@ func TestRowFilter_DoesNotGrowWithOtherCustomers(t *testing.T) {
 		if before, after := small.expectFilter(question, o, want), large.expectFilter(question, o, want); after != before {
 			t.Errorf("%s: got %d reads with 100 times the customers, want %d", permission, after, before)
 		}
-	}
-}
-
-func TestRowFilter_SupersetIgnoresOtherCustomersLinks(t *testing.T) {
-	w := newWorld(t, harness.ReadFile(t, "testdata/wildcardlinks.zed"), "plan:pro#with_links@user:*"+numberedLines(30, `
-		organization:$#plan@plan:pro
-		organization:$#admin@user:$
-		project:$#organization@organization:$
-		document:a$#project@project:$
-		document:a$#link@user:*[opened_link:{"link":"a$"}]
-		document:b$#project@project:$
-		document:b$#link@user:*[opened_link:{"link":"b$"}]`))
-	for _, permission := range []string{"read", "reversed"} {
-		for _, columns := range [][]string{{"project@project"}, {"project@project", "link@user:*"}} {
-			// All projects fit into the limit, but all links do not.
-			question, o := "document:x#"+permission+"@user:0", FilterOptions{Columns: columns, Limit: 40, Superset: true}
-			w.expectFilter(question, o, "project@project in [0]")
-			w.expectFilter(question+` {"opened": []}`, o, "project@project in [0]")
-			w.expectFilter(question+` {"opened": ["b7"]}`, o, "(id in [b7] or project@project in [0])")
-		}
-	}
-}
-
-func TestRowFilter_SupersetGroupsTooManyIDs(t *testing.T) {
-	w := newWorld(t, `
-		definition user {}
-		definition folder {}
-		definition org { relation member: user }
-		definition doc {
-			relation org: org
-			relation folder: folder
-			relation viewer: user
-			permission view = viewer & org->member
-		}`, "org:acme#member@user:ann\norg:idle#member@user:ann"+numberedLines(2, `
-		doc:a$#org@org:acme
-		doc:a$#folder@folder:$
-		doc:a$#viewer@user:ann
-		doc:b$#org@org:acme
-		doc:b$#folder@folder:$
-		doc:b$#viewer@user:ann`))
-	o := FilterOptions{Columns: []string{"org@org", "folder@folder"}, Superset: true}
-	for limit, want := range map[int]string{4: "id in [a0 a1 b0 b1]", 3: "folder@folder in [0 1]", 1: "org@org in [acme]"} {
-		o.Limit = limit
-		w.expectFilter("doc:x#view@user:ann", o, want)
-	}
-	o.Superset, o.Limit = false, 3
-	if _, _, err := w.rowFilter("doc:x#view@user:ann", o); !isTooLarge(err) {
-		t.Errorf("an exact filter: got %v, want a size error", err)
-	}
-}
-
-func TestRowFilter_SupersetKeepsTheIDsOfSparseGroups(t *testing.T) {
-	w := newWorld(t, `
-		definition user {}
-		definition org { relation member: user }
-		definition doc {
-			relation org: org
-			relation viewer: user
-			relation published: user:*
-			permission view = (viewer + org->member) & published
-		}`, "org:acme#member@user:ann\ndoc:b1#viewer@user:ann\ndoc:b2#viewer@user:ann"+numberedLines(400, `
-		doc:a$#org@org:acme
-		doc:a$#published@user:*
-		doc:b$#org@org:other
-		doc:b$#published@user:*`))
-	const narrow = "(id in [b1 b2] or org@org in [acme])"
-	for limit, want := range map[int]string{100: narrow, 10: narrow, 2: "org@org in [acme other]"} {
-		w.expectFilter("doc:x#view@user:ann", FilterOptions{Columns: []string{"org@org"}, Limit: limit, Superset: true}, want)
-	}
-}
-
-func TestRowFilter_SupersetDropsConditionalValuesWithTooManyRows(t *testing.T) {
-	w := newWorld(t, foldersWithCaveat, "folder:own#viewer@user:ann\nfolder:other#viewer@user:ann[positive]\n"+numberedLines(50, "doc:$#folder@folder:other"))
-	for limit, want := range map[int]string{100: "folder@folder in [other own]", 10: "folder@folder in [own]"} {
-		w.expectFilter("doc:x#view@user:ann", FilterOptions{Columns: []string{"folder@folder"}, Limit: limit, Superset: true}, want)
 	}
 }
 

@@ -52,7 +52,7 @@ func (g *Graph) resolveColumns(typ int32, o *FilterOptions) (filterColumns, erro
 		if err != nil {
 			return t, err
 		}
-		if sh := &g.shapes[s]; !o.Superset && (sh.expiring || len(sh.caveats) > 0) {
+		if sh := &g.shapes[s]; sh.expiring || len(sh.caveats) > 0 {
 			return t, &tuple.FieldError{Field: field, Value: name,
 				Hint: "its tuples may have a caveat or an expiry, which SQL cannot see; omit the column, and the filter lists the affected rows by ID"}
 		}

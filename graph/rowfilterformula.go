@@ -16,10 +16,6 @@ type literal struct {
 	isNegated bool
 }
 
-func programLiteral(program int32, isNegated bool) literal {
-	return literal{shape: -1, target: program, isNegated: isNegated}
-}
-
 // A formula is a permission on one row, in negation normal form. The row is allowed if and only if the formula is true, where
 // a literal is true if it is allowed, and a negated one if it is denied. An operator without operands is a constant.
 type formula struct {
@@ -90,8 +86,6 @@ type formulaExpander struct {
 func (e *formulaExpander) program(p int32, isNegated bool) *formula {
 	program := &e.b.g.programs[p]
 	switch {
-	case program.isCyclic && e.b.isSuperset:
-		return e.literal(programLiteral(p, isNegated))
 	case program.isCyclic:
 		e.err = cmp.Or[error](e.err, expansionError(program.name+" can depend on its own negation"))
 	case e.isActive[p]:
@@ -123,9 +117,6 @@ func (e *formulaExpander) rewrite(i int32, isNegated bool) *formula {
 	case opCall:
 		return e.program(r.from, isNegated)
 	case opExclusion:
-		if e.b.isSuperset {
-			return e.rewrite(r.from, isNegated)
-		}
 		return joinFormulas(!isNegated, e.rewrite(r.from, isNegated), e.rewrite(r.to, !isNegated))
 	case opUnion, opIntersection:
 		for _, k := range g.operandsOf(i) {
@@ -149,9 +140,9 @@ func (e *formulaExpander) rewrite(i int32, isNegated bool) *formula {
 }
 
 // requireSingle verifies that .all() over a column, which may be nil, can be treated as an arrow. They are equal for a single
-// relation. Otherwise the arrow allows more, which is harmless in a superset, and for own tuples, whose rows are checked.
+// relation. Otherwise the arrow allows more, which is harmless for own tuples, whose rows are checked.
 func (e *formulaExpander) requireSingle(c *filterColumn) {
-	if c != nil && e.err == nil && !e.b.isSuperset && !slices.Contains(e.b.single, relationOfColumn(c.name)) {
+	if c != nil && e.err == nil && !slices.Contains(e.b.single, relationOfColumn(c.name)) {
 		e.err = expansionError(".all() cannot be expressed with the column " + c.name + ", because its relation is not single")
 	}
 }
@@ -161,15 +152,7 @@ func (e *formulaExpander) tuples(shape, target int32, isNegated bool) *formula {
 	if target >= 0 && !e.b.rows.canGrant(target) {
 		return constantFormula(isNegated)
 	}
-	l := literal{shape: shape, target: target, isNegated: isNegated}
-	// A caveated wildcard, such as a share link, would match the rows of all customers if its caveat were ignored.
-	if sh := &e.b.g.shapes[shape]; sh.form != wildcard || len(sh.caveats) == 0 {
-		l.column = e.b.columnOf(shape)
-	}
-	return e.literal(l)
-}
-
-func (e *formulaExpander) literal(l literal) *formula {
+	l := literal{shape: shape, target: target, column: e.b.columnOf(shape), isNegated: isNegated}
 	e.hasBans = e.hasBans || l.isNegated && l.column == nil
 	return &formula{literal: l, needsOwn: !l.isNegated && l.column == nil, needsGrant: !l.isNegated}
 }

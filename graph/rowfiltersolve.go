@@ -163,9 +163,8 @@ func (b *filterBuilder) listValues(l literal, effort int) ([]string, error) {
 	r.limits.Depth-- // A value is one step away from its row.
 	found, keptBefore := literalValues{effort: math.MaxInt}, b.rows.memory.kept
 	err := b.runList(r, selection{maxEstimateReads: effort}, func(value Listed) bool {
-		var counts bool
-		counts, found.err = b.valueCounts(l, value)
-		if counts {
+		found.err = value.Err
+		if found.err == nil && b.counts(value.Decision, l.isNegated) {
 			found.ids = append(found.ids, value.ID)
 			b.keep(value.ID)
 		}
@@ -199,11 +198,10 @@ func (b *filterBuilder) checkValues(l literal, possible []string) (ids []string,
 			continue
 		}
 		a, err := b.decide(&b.valueDecider, l.target, n, 1)
-		counts, err := b.valueCounts(l, Listed{ID: id, Decision: a.Decision, Err: err})
 		if err != nil {
 			return nil, err
 		}
-		if counts {
+		if b.counts(a.Decision, l.isNegated) {
 			ids = append(ids, id)
 		}
 	}

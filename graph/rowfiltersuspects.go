@@ -40,7 +40,8 @@ func (e fixedEstimate) estimate() estimate { return estimate{size: int(e), isCom
 func (b *filterBuilder) suspectsOf(root *formula) rowSource {
 	s := suspectFinder{b: b, chooser: newOperandChooser(b.rows, b.g.thresholds.MaxEstimateReads, ""), covers: map[*formula]rowSource{}}
 	for _, id := range b.within.IDs {
-		s.within += fixedEstimate(b.estimateRows(b.columnNamed(b.within.Column), id))
+		rows := b.rowsWith(b.columnNamed(b.within.Column), id)
+		s.within += fixedEstimate(rows.MaxLen())
 	}
 	found := s.narrowest(s.suspects(root))
 	if !found.isWithin {
@@ -129,12 +130,6 @@ func (s *suspectFinder) indexOf(rows rowSource) *reverseIndex {
 	}
 	builder.complete(1)
 	return builder.index
-}
-
-// estimateRows returns an upper bound on the number of rows that have a value in a column.
-func (b *filterBuilder) estimateRows(c *filterColumn, id string) int {
-	rows := b.rowsWith(c, id)
-	return rows.MaxLen()
 }
 
 // rowsWith returns the stored tuples that have a value in a column.

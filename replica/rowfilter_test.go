@@ -1,10 +1,14 @@
 package replica
 
 import (
+	"context"
+	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -34,5 +38,34 @@ func TestRowFilter_UsesTheCopyAndItsConstraints(t *testing.T) {
 	}
 	if got := r.Status().Local - before; got != 1 {
 		t.Errorf("got %d local answers, want 1", got)
+	}
+}
+
+func TestRowFilter_NoNodeReturnsARevokedRow(t *testing.T) {
+	node := server.ClusterConfig{RaftAddr: "127.0.0.1:0", Insecure: true, ElectionTimeout: 10 * time.Second}
+	w := newWorldWith(t, server.Config{Cluster: node}, "", "folder:f#viewer@user:ann", "document:a#folder@folder:f", "document:b#folder@folder:f")
+	sources := []func(context.Context, client.RowFilterRequest) (*client.RowFilter, error){w.RowFilter, w.open(Config{}).RowFilter}
+	node.Join, node.Nonvoter = []string{w.server.Addr()}, true
+	s := harness.Must(server.Open(t.Context(), server.Config{DataDir: t.TempDir(), NodeID: "copy", Log: slog.New(slog.DiscardHandler), Cluster: node}))
+	t.Cleanup(func() { _ = s.Close() })
+	sources = append(sources, w.dial(client.Config{Addrs: []string{s.Addr()}}).RowFilter)
+	for i := range 2 * len(sources) {
+		change, want := w.touch, []string{"b"}
+		if i%2 == 1 {
+			change, want = w.remove, []string{"a", "b"}
+		}
+		filter := harness.Must(sources[i%len(sources)](within(t), client.RowFilterRequest{
+			Type: "document", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"},
+			Columns:     client.Columns{"id": {Type: client.TextColumn}, "folder@folder": {Type: client.TextColumn}},
+			Consistency: client.AtLeast(change("document:a#banned@user:ann")),
+		}))
+		if got := filter.Matches(map[string][]string{"id": {"a"}, "folder@folder": {"f"}}); got != (i%2 == 1) {
+			t.Errorf("step %d: got the match %v, want %v", i, got, !got)
+		}
+		// No tuple can have the other IDs.
+		got, err := client.CheckPage(within(t), filter, []string{"", "a", "*", "a b", "\xff", "b"}, func(id string) string { return id })
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("step %d: got the page %q, %v, want %q", i, got, err, want)
+		}
 	}
 }

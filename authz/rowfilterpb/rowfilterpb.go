@@ -18,7 +18,7 @@ import (
 func Request(m *pb.RowFilterRequest) authz.RowFilterRequest {
 	r := authz.RowFilterRequest{
 		Type: m.GetType(), Permission: m.GetPermission(), ContextualOnly: authz.ContextualOnly(m.GetContextualOnly()),
-		Columns: m.GetColumns(), Limit: int(m.GetLimit()), Superset: m.GetSuperset(),
+		Columns: m.GetColumns(), Limit: int(m.GetLimit()),
 	}
 	if within := m.GetWithin(); within != nil {
 		r.Within = &graph.ColumnValues{Column: within.GetColumn(), IDs: within.GetIds()}

@@ -8,7 +8,6 @@ import (
 	"io"
 	"log"
 	"maps"
-	"math"
 	"net/http"
 	"slices"
 	"sync"
@@ -140,41 +139,48 @@ func (s *service) list(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "log in first", http.StatusUnauthorized)
 		return
 	}
-	page, err := client.Search(r.Context(), s.pemba, client.SearchRequest[note]{
-		Type: "note", Permission: "view", Subject: user,
-		Columns: client.Columns{"id": {Type: client.TextColumn}, "notebook@notebook": {Type: client.TextColumn}},
-		Rows:    s.find, ID: func(n note) string { return n.id },
-		PageSize: 50, After: &note{id: r.FormValue("after")},
-		// Never stop early. Otherwise the link to the next page could contain the ID of a note that
-		// the user may not view.
-		MaxChecks: math.MaxInt,
-	})
+	page, hasMore, err := s.visibleNotes(r.Context(), user, r.FormValue("after"))
 	if err != nil {
 		log.Printf("list notes: %v", err)
 		http.Error(w, "try again later", http.StatusServiceUnavailable)
 		return
 	}
-	for _, n := range page.Rows {
+	for _, n := range page {
 		fmt.Fprintf(w, "/notes/%s\n", n.id)
 	}
-	if page.Next != nil {
-		fmt.Fprintf(w, "more: /notes?after=%s\n", page.Next.id)
+	if hasMore {
+		fmt.Fprintf(w, "more: /notes?after=%s\n", page[len(page)-1].id)
 	}
 }
 
-// find returns the next notes that the user might be allowed to view. With a database, it would be
-// this query, in which q.Filter.SQL renders the part in parentheses:
+const pageSize = 50
+
+// visibleNotes returns a page of the notes that the user may view, starting after the given ID.
+func (s *service) visibleNotes(ctx context.Context, user tuple.Subject, after string) (page []note, hasMore bool, err error) {
+	filter, err := s.pemba.RowFilter(ctx, client.RowFilterRequest{
+		Type: "note", Permission: "view", Subject: user,
+		Columns: client.Columns{"id": {Type: client.TextColumn}, "notebook@notebook": {Type: client.TextColumn}},
+	})
+	if err != nil {
+		return nil, false, err
+	}
+	found := s.find(filter, after)
+	page, err = client.CheckPage(ctx, filter, found, func(n note) string { return n.id })
+	return page, len(found) == pageSize && len(page) > 0, err
+}
+
+// find returns the next notes that match the filter. With a database, it would be this query, in
+// which filter.SQL renders the part in parentheses:
 //
-//	WHERE id > after AND (notebook IN (...) OR id IN (...)) ORDER BY id LIMIT n
-func (s *service) find(_ context.Context, q client.RowQuery[note]) (found []note, err error) {
+//	WHERE id > after AND (notebook IN (...) OR id IN (...)) ORDER BY id LIMIT 50
+func (s *service) find(filter *client.RowFilter, after string) (found []note) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(s.notes)) {
 		n := s.notes[id]
-		matches := q.Filter == nil || q.Filter.Matches(map[string][]string{"id": {id}, "notebook@notebook": {n.notebook}})
-		if id > q.After.id && matches && len(found) < q.Limit {
+		if id > after && len(found) < pageSize && filter.Matches(map[string][]string{"id": {id}, "notebook@notebook": {n.notebook}}) {
 			found = append(found, n)
 		}
 	}
-	return found, nil
+	return found
 }

@@ -8,6 +8,7 @@ package rowfilters
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"strconv"
 
@@ -67,24 +68,73 @@ func List(ctx context.Context, pemba *client.Client, db *sql.DB, user tuple.Subj
 	return documents, total, err
 }
 
-// Search returns the next documents that a user may view. after is the Next of the previous page, or nil.
-func Search(ctx context.Context, pemba *client.Client, db *sql.DB, user tuple.Subject, after *Document) (client.SearchPage[Document], error) {
-	return client.Search(ctx, pemba, client.SearchRequest[Document]{
-		Type: "document", Permission: "view", Subject: user, Columns: columns,
-		PageSize: pageSize, After: after, ID: Document.objectID,
-		Rows: func(ctx context.Context, q client.RowQuery[Document]) (_ []Document, err error) {
-			position, where, args := "true", "true", []any{q.Limit}
-			if q.After != nil {
-				position, args = "(title, id) > ($2, $3)", append(args, q.After.Title, q.After.ID)
-			}
-			if q.Filter != nil {
-				if where, args, err = q.Filter.SQL(client.PostgreSQL, args...); err != nil {
-					return nil, err
-				}
-			}
-			return readDocuments(ctx, db, "SELECT id, title FROM documents WHERE "+position+" AND "+where+" ORDER BY title, id LIMIT $1", args)
-		},
-	})
+// LoadMore returns the next page of the documents that a user may view. after is the last document of the previous page,
+// or nil. A short page is the last one. If the user's filter is too large, LoadMore checks unfiltered rows in batches.
+func LoadMore(ctx context.Context, pemba *client.Client, db *sql.DB, user tuple.Subject, after *Document) (page []Document, err error) {
+	where, args, batchSize := "true", []any{}, 500
+	check := func(rows []Document) ([]Document, error) { return checkRows(ctx, pemba, user, rows) }
+	filter, err := pemba.RowFilter(ctx, client.RowFilterRequest{Type: "document", Permission: "view", Subject: user, Columns: columns})
+	if err == nil {
+		where, args, err = filter.SQL(client.PostgreSQL)
+		batchSize = pageSize
+		check = func(rows []Document) ([]Document, error) {
+			return client.CheckPage(ctx, filter, rows, Document.objectID)
+		}
+	}
+	if err != nil && !isTooLarge(err) {
+		return nil, err
+	}
+	for {
+		rows, err := readAfter(ctx, db, where, args, after, batchSize)
+		if err != nil {
+			return nil, err
+		}
+		allowed, err := check(rows)
+		if err != nil {
+			return nil, err
+		}
+		page = append(page, allowed...)
+		if len(page) >= pageSize || len(rows) < batchSize {
+			return page[:min(len(page), pageSize)], nil
+		}
+		after = &rows[len(rows)-1]
+	}
+}
+
+func isTooLarge(err error) bool {
+	e, ok := errors.AsType[*client.Error](err)
+	return ok && e.Reason == client.ReasonFilterTooLarge
+}
+
+// checkRows returns the rows that a user may view. It fails if any of the checks fails.
+func checkRows(ctx context.Context, pemba *client.Client, user tuple.Subject, rows []Document) (allowed []Document, err error) {
+	var batch client.BatchRequest
+	for _, row := range rows {
+		object := tuple.Object{Type: "document", ID: row.objectID()}
+		batch.Questions = append(batch.Questions, client.Question{Object: object, Permission: "view", Subject: user})
+	}
+	answer, err := pemba.BatchCheck(ctx, batch)
+	if err != nil {
+		return nil, err
+	}
+	for i, result := range answer.Results {
+		if result.Err != nil {
+			return nil, result.Err
+		}
+		if result.Allowed() {
+			allowed = append(allowed, rows[i])
+		}
+	}
+	return allowed, nil
+}
+
+// readAfter returns the next rows that match a condition. The ID breaks ties, so the order is total.
+func readAfter(ctx context.Context, db *sql.DB, where string, args []any, after *Document, limit int) ([]Document, error) {
+	if after != nil {
+		where += fmt.Sprintf(" AND (title, id) > ($%d, $%d)", len(args)+1, len(args)+2)
+		args = append(args, after.Title, after.ID)
+	}
+	return readDocuments(ctx, db, fmt.Sprintf("SELECT id, title FROM documents WHERE %s ORDER BY title, id LIMIT %d", where, limit), args)
 }
 
 func readDocuments(ctx context.Context, db *sql.DB, query string, args []any) ([]Document, error) {

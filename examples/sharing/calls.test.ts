@@ -113,11 +113,11 @@ test("a review lists inherited access", async () => {
 test("actions for each row", async () => {
   const { client } = await node.tenant();
   const user = owner;
-  const { token } = await client.decide({ object: document, permission: "view", subject: user });
-  const page = { rows: [{ id: "poster" }, { id: "budget" }], token };
+  const filter = await client.rowFilter({ type: "document", permission: "view", subject: user }, { columns: { id: { type: "text" } } });
+  const rows = [{ id: "poster" }, { id: "budget" }];
   const actions = ["edit", "share", "delete"];
-  const checks = page.rows.flatMap(({ id }) => actions.map((permission) => ({ object: { type: "document", id }, permission, subject: user })));
-  const { results } = await client.batchCheck(checks, { consistency: page.token ? { exactly: page.token } : undefined });
+  const checks = rows.flatMap(({ id }) => actions.map((permission) => ({ object: { type: "document", id }, permission, subject: user })));
+  const { results } = await client.batchCheck(checks, { consistency: { atLeast: filter.token } });
   const canEdit = (row: number) => results[row * actions.length].allowed;
   assert.deepEqual([canEdit(0), canEdit(1)], [false, true]);
 });

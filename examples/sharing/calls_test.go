@@ -204,20 +204,17 @@ func TestGuides_ReviewListsInheritedAccess(t *testing.T) {
 func TestGuides_ActionsForEachRow(t *testing.T) {
 	ctx, c := start(t)
 	user := owner
-	token := harness.Must(c.Check(ctx, client.CheckRequest{Object: document, Permission: "view", Subject: user})).Token
-	page := client.SearchPage[tuple.Object]{Rows: []tuple.Object{{ID: "poster"}, {ID: "budget"}}, Token: token}
+	columns := client.Columns{"id": {Type: client.TextColumn}}
+	filter := harness.Must(c.RowFilter(ctx, client.RowFilterRequest{Type: "document", Permission: "view", Subject: user, Columns: columns}))
+	rows := []tuple.Object{{ID: "poster"}, {ID: "budget"}}
 	actions := []string{"edit", "share", "delete"}
 	var checks []client.Question
-	for _, row := range page.Rows {
+	for _, row := range rows {
 		for _, action := range actions {
 			checks = append(checks, client.Question{Object: tuple.Object{Type: "document", ID: row.ID}, Permission: action, Subject: user})
 		}
 	}
-	request := client.BatchRequest{Questions: checks}
-	if page.Token != "" {
-		request.Consistency = client.Exactly(page.Token)
-	}
-	batch, err := c.BatchCheck(ctx, request)
+	batch, err := c.BatchCheck(ctx, client.BatchRequest{Questions: checks, Consistency: client.AtLeast(filter.Token)})
 	// An error is not a denial, so respond with 503 if err is set.
 	canEdit := func(row int) bool { return err == nil && batch.Results[row*len(actions)].Allowed() }
 	if canEdit(0) || !canEdit(1) {

@@ -34,7 +34,7 @@ def document_owner_check(id: str, subject: UserSubject, context: pemba.Context |
 
 
 def document_owner_objects(subject: UserSubject, context: pemba.Context | None = None) -> pemba.ObjectQuery:
-    """Asks list_objects, row_filter or search for the objects on which a subject has document#owner."""
+    """Asks list_objects or row_filter for the objects on which a subject has document#owner."""
     return pemba.ObjectQuery(DOCUMENT_TYPE, DOCUMENT_OWNER_RELATION, subject, context)
 
 
@@ -64,7 +64,7 @@ def document_reader_check(id: str, subject: UserSubject, context: pemba.Context 
 
 
 def document_reader_objects(subject: UserSubject, context: pemba.Context | None = None) -> pemba.ObjectQuery:
-    """Asks list_objects, row_filter or search for the objects on which a subject has document#reader."""
+    """Asks list_objects or row_filter for the objects on which a subject has document#reader."""
     return pemba.ObjectQuery(DOCUMENT_TYPE, DOCUMENT_READER_RELATION, subject, context)
 
 
@@ -79,7 +79,7 @@ def document_share_check(id: str, subject: UserSubject, context: pemba.Context |
 
 
 def document_share_objects(subject: UserSubject, context: pemba.Context | None = None) -> pemba.ObjectQuery:
-    """Asks list_objects, row_filter or search for the objects on which a subject has document#share."""
+    """Asks list_objects or row_filter for the objects on which a subject has document#share."""
     return pemba.ObjectQuery(DOCUMENT_TYPE, DOCUMENT_SHARE_PERMISSION, subject, context)
 
 
@@ -94,7 +94,7 @@ def document_view_check(id: str, subject: UserSubject, context: pemba.Context | 
 
 
 def document_view_objects(subject: UserSubject, context: pemba.Context | None = None) -> pemba.ObjectQuery:
-    """Asks list_objects, row_filter or search for the objects on which a subject has document#view."""
+    """Asks list_objects or row_filter for the objects on which a subject has document#view."""
     return pemba.ObjectQuery(DOCUMENT_TYPE, DOCUMENT_VIEW_PERMISSION, subject, context)
 
 

@@ -33,7 +33,7 @@ export function documentOwnerCheck(id: string, subject: UserSubject, context?: p
   return { object: { type: DOCUMENT_TYPE, id }, permission: DOCUMENT_OWNER_RELATION, subject, context };
 }
 
-/** Asks listObjects, rowFilter or search for the objects on which a subject has document#owner. */
+/** Asks listObjects or rowFilter for the objects on which a subject has document#owner. */
 export function documentOwnerObjects(subject: UserSubject, context?: pemba.Context): pemba.ObjectQuery {
   return { type: DOCUMENT_TYPE, permission: DOCUMENT_OWNER_RELATION, subject, context };
 }
@@ -63,7 +63,7 @@ export function documentReaderCheck(id: string, subject: UserSubject, context?: 
   return { object: { type: DOCUMENT_TYPE, id }, permission: DOCUMENT_READER_RELATION, subject, context };
 }
 
-/** Asks listObjects, rowFilter or search for the objects on which a subject has document#reader. */
+/** Asks listObjects or rowFilter for the objects on which a subject has document#reader. */
 export function documentReaderObjects(subject: UserSubject, context?: pemba.Context): pemba.ObjectQuery {
   return { type: DOCUMENT_TYPE, permission: DOCUMENT_READER_RELATION, subject, context };
 }
@@ -78,7 +78,7 @@ export function documentShareCheck(id: string, subject: UserSubject, context?: p
   return { object: { type: DOCUMENT_TYPE, id }, permission: DOCUMENT_SHARE_PERMISSION, subject, context };
 }
 
-/** Asks listObjects, rowFilter or search for the objects on which a subject has document#share. */
+/** Asks listObjects or rowFilter for the objects on which a subject has document#share. */
 export function documentShareObjects(subject: UserSubject, context?: pemba.Context): pemba.ObjectQuery {
   return { type: DOCUMENT_TYPE, permission: DOCUMENT_SHARE_PERMISSION, subject, context };
 }
@@ -93,7 +93,7 @@ export function documentViewCheck(id: string, subject: UserSubject, context?: pe
   return { object: { type: DOCUMENT_TYPE, id }, permission: DOCUMENT_VIEW_PERMISSION, subject, context };
 }
 
-/** Asks listObjects, rowFilter or search for the objects on which a subject has document#view. */
+/** Asks listObjects or rowFilter for the objects on which a subject has document#view. */
 export function documentViewObjects(subject: UserSubject, context?: pemba.Context): pemba.ObjectQuery {
   return { type: DOCUMENT_TYPE, permission: DOCUMENT_VIEW_PERMISSION, subject, context };
 }

@@ -117,10 +117,10 @@ def test_a_review_lists_inherited_access(client: pemba.Client) -> None:
 
 def test_actions_for_each_row(client: pemba.Client) -> None:
     user = owner
-    token = client.decide(pemba.Check(document, "view", user)).token
-    page = pemba.SearchPage([pemba.Object("document", "poster"), document], None, token=token)
+    row_filter = client.row_filter(pemba.ObjectQuery("document", "view", user), columns={"id": pemba.Column("", "text")})
+    rows = [pemba.Object("document", "poster"), document]
     actions = ["edit", "share", "delete"]
-    checks = [pemba.Check(pemba.Object("document", row.id), action, user) for row in page.rows for action in actions]
-    batch = client.batch_check(checks, consistency=pemba.Exactly(page.token) if page.token else None)
+    checks = [pemba.Check(pemba.Object("document", row.id), action, user) for row in rows for action in actions]
+    batch = client.batch_check(checks, consistency=pemba.AtLeast(row_filter.token))
     can_edit = [result.allowed for result in batch.results[:: len(actions)]]
     assert can_edit == [False, True]

@@ -54,15 +54,15 @@ type filterCase struct {
 	rows map[string]tableRow
 	// breaksSingle holds the rows that a constraint would have rejected. A filter promises nothing about them.
 	breaksSingle map[string]bool
-	// reportsFailures is set if every undecidable row must cause an error, or match a superset. Otherwise a filter may find that
+	// reportsFailures is set if every undecidable row must cause an error. Otherwise a filter may find that
 	// such a row is not allowed in any case, because of a conditional ban or a negative cycle.
 	reportsFailures bool
 }
 
-// newFilterCase draws columns, single relations, a limit, and sometimes within or a superset.
+// newFilterCase draws columns, single relations, a limit, and sometimes within.
 func newFilterCase(r *reading, d *schema.Definition) *filterCase {
 	c := &filterCase{reading: r, rows: map[string]tableRow{"nobody-has-heard-of": {}}, breaksSingle: map[string]bool{}}
-	c.Superset, c.Limit = r.Rand.IntN(4) == 0, pick(r.Rand, []int{1, 3, 8, 20, 100_000, 100_000, 100_000})
+	c.Limit = pick(r.Rand, []int{1, 3, 8, 20, 100_000, 100_000, 100_000})
 	var single, forWithin []string
 	share := 1 + r.Rand.IntN(4)
 	for _, relation := range d.Relations {
@@ -74,7 +74,7 @@ func newFilterCase(r *reading, d *schema.Definition) *filterCase {
 			isSingle = isSingle && (t.Relation == "" && !t.Wildcard || r.Rand.IntN(8) == 0)
 		}
 		for _, name := range slices.Sorted(maps.Keys(hasTraits)) {
-			if r.Rand.IntN(4) >= share || hasTraits[name] && !c.Superset {
+			if r.Rand.IntN(4) >= share || hasTraits[name] {
 				continue
 			}
 			c.Columns = append(c.Columns, name)
@@ -195,7 +195,7 @@ func (c *filterCase) verifyForm(p graph.Predicate) int {
 		isSet := slices.Equal(p.IDs, slices.Compact(slices.Sorted(slices.Values(p.IDs))))
 		isValid = len(p.IDs) > 0 && isSet && (p.Column == "id" || slices.Contains(c.Columns, p.Column))
 	}
-	if !isValid || c.Superset && p.Op == graph.PredicateNotIn {
+	if !isValid {
 		c.fail("got the malformed node %+v", p)
 	}
 	size := len(p.IDs)
@@ -210,16 +210,13 @@ func (c *filterCase) verifyRow(f graph.RowFilter, id string) {
 	byColumns := row.matches(f.Predicate)
 	row["id"] = []string{id}
 	got, want := row.matches(f.Predicate), value == oracle.Allowed && c.isWithin(id)
-	if c.Superset && c.isWithin(id) {
-		want = want || got || value == oracle.Conditional && c.Limit == 100_000
-	}
 	hidesFailure := c.reportsFailures && value == oracle.Failed && c.isWithin(id) && !got
 	if got != want || hidesFailure {
-		c.fail("row %v, which is %v: got the match %v from %+v\ncolumns %v, single %q, within %v, superset %v",
-			row, value, got, f, c.Columns, c.Single, c.Within, c.Superset)
+		c.fail("row %v, which is %v: got the match %v from %+v\ncolumns %v, single %q, within %v",
+			row, value, got, f, c.Columns, c.Single, c.Within)
 	}
 	c.compared[c.operation]++
-	c.count("rows allowed by columns", got && byColumns && !c.Superset)
+	c.count("rows allowed by columns", got && byColumns)
 	c.count("rows granted by ID", got && !byColumns && f.Fallback == "")
 	c.count("rows banned by ID", !got && byColumns)
 	c.count("allowed rows outside within", value == oracle.Allowed && !got)
@@ -235,7 +232,7 @@ func (c *filterCase) verifyError(err error) {
 		}
 	}
 	if !errors.As(err, new(*graph.FilterSizeError)) {
-		if c.Superset || !slices.ContainsFunc(ids, c.checkFails) {
+		if !slices.ContainsFunc(ids, c.checkFails) {
 			c.fail("got %v, want a filter for %+v", err, c.FilterOptions)
 		}
 		c.count("errors because a check fails", true)
@@ -246,7 +243,7 @@ func (c *filterCase) verifyError(err error) {
 		size = len(slices.Compact(slices.Sorted(slices.Values(c.Within.IDs))))
 	}
 	for _, id := range ids {
-		if size <= c.Limit && (c.oracleValue(id) == oracle.Allowed || c.Superset && c.checkFails(id)) {
+		if size <= c.Limit && c.oracleValue(id) == oracle.Allowed {
 			size++
 		}
 	}

@@ -32,10 +32,7 @@ func TestGrowth_OtherCustomersDoNotChangeRowFilters(t *testing.T) {
 	}
 }
 
-type filterRequest struct {
-	user, permission string
-	isSuperset       bool
-}
+type filterRequest struct{ user, permission string }
 
 type filterCost struct{ values, reads int }
 
@@ -58,13 +55,11 @@ func measureRowFilters(t *testing.T, file *validationfile.File, customers int) m
 		}
 		for _, permission := range g.Schema().Permissions(g.Schema().Definition("document")) {
 			q := &graph.ObjectsQuestion{Type: "document", Permission: permission, Subjects: []tuple.Subject{role.Subject}, Now: now}
-			for _, o.Superset = range []bool{false, true} {
-				f, cost, err := g.RowFilter(t.Context(), view, q, o)
-				if err != nil || f.Fallback != "" {
-					t.Fatalf("%s of %s: got %+v, %v, want a filter with columns", permission, role.Subject, f, err)
-				}
-				costs[filterRequest{role.Subject.ID, permission, o.Superset}] = filterCost{f.Predicate.Size(), cost.Reads}
+			f, cost, err := g.RowFilter(t.Context(), view, q, o)
+			if err != nil || f.Fallback != "" {
+				t.Fatalf("%s of %s: got %+v, %v, want a filter with columns", permission, role.Subject, f, err)
 			}
+			costs[filterRequest{role.Subject.ID, permission}] = filterCost{f.Predicate.Size(), cost.Reads}
 		}
 	}
 	return costs

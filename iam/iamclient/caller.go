@@ -38,7 +38,7 @@ func Members(groupID string) tuple.Subject {
 // Its questions are those of client.Client, asked for this subject and with its memberships. Leave their
 // Subject empty. They fail if the caller has more than MaxGroups groups, if a stored or a contextual tuple
 // claims a membership, or if a membership can take access away in the schema that answers the question.
-// A Caller is a client.Checker and a client.Searcher.
+// A Caller is a client.Checker.
 type Caller struct {
 	Subject Subject
 	// Impersonator is the subject that has obtained the token to act as Subject. It is usually zero.

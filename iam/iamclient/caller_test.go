@@ -1,7 +1,6 @@
 package iamclient
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -44,13 +43,6 @@ func wantAnswers(t *testing.T, when string, c *Caller, want string, contextual .
 		rows, err := client.CheckPage(ctx, filter, []string{"menu", plan.ID}, func(id string) string { return id })
 		expect("CheckPage", len(rows) == 1, err)
 	}
-	page, err := client.Search(ctx, c, client.SearchRequest[string]{
-		Type: plan.Type, Permission: "view", Contextual: contextual, PageSize: 10, ID: func(id string) string { return id },
-		Rows: func(context.Context, client.RowQuery[string]) ([]string, error) {
-			return []string{"menu", plan.ID}, nil
-		},
-	})
-	expect("Search", len(page.Rows) == 1, err)
 	isListed := false
 	for _, err = range c.ListObjects(ctx, client.ListObjectsRequest{Type: plan.Type, Permission: "view", Contextual: contextual}) {
 		isListed = true

@@ -72,8 +72,7 @@ func (s *session) eventuallyAnswers(timeoutSeconds int, command, want string) {
 var edgeQuestions = map[string]string{
 	"check plan view ann": "allowed true", "checks ann plan/view menu/view": "true, false", "batch ann plan/view menu/view": "true, false",
 	"explain plan ben": "denied no: user:ben cannot view document:plan", "objects ann": "plan", "subjects plan": "ann=allowed",
-	"search ann 1 10 x1/g x2/g plan/g": "2 2f [plan/g false 0 0]", "many ann 2500": "2500 0 TOKEN", "expand plan": "ok",
-	"filter ann {} menu/g plan/g": "plan/g",
+	"filter ann {} menu/g plan/g": "plan/g", "many ann 2500": "2500 0 TOKEN", "expand plan": "ok",
 }
 
 func (s *session) wantAllAnswers() {

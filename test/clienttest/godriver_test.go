@@ -44,7 +44,7 @@ func runGoDriver(ctx context.Context, in io.ReadCloser, out io.WriteCloser) {
 	d := &goDriver{ctx: ctx}
 	commands := map[string]func([]string) (string, error){
 		"connect": d.connect, "check": d.check, "checks": d.checks, "batch": d.batch, "explain": d.explain, "write": d.write, "purge": d.purge,
-		"objects": d.objects, "subjects": d.subjects, "read": d.read, "search": d.search, "watch": d.watch, "authorized": d.authorized,
+		"objects": d.objects, "subjects": d.subjects, "read": d.read, "watch": d.watch, "authorized": d.authorized,
 		"filter": d.rowFilter, "page": d.page,
 		"tagged": d.tagged, "traced": d.traced, "empty": d.empty, "many": d.many, "edge": d.edge, "expand": d.expand,
 		"remove": d.remove, "gateway": d.gateway, "offboard": d.offboard,
@@ -361,37 +361,6 @@ func (d *goDriver) rowFilter(args []string) (_ string, err error) {
 func (d *goDriver) page(args []string) (string, error) {
 	rows, err := client.CheckPage(d.ctx, d.filter, args, idOf)
 	return strings.Join(rows, " "), err
-}
-
-// search USER PAGE_SIZE MAX_CHECKS DOCUMENT/FOLDER... reads all pages of the given rows. It answers with the limit of each
-// query, which has an "f" if it had a filter, and with each page as [ROWS INCOMPLETE CONDITIONAL INVALID].
-func (d *goDriver) search(args []string) (string, error) {
-	var trace []string
-	table := args[3:]
-	request := client.SearchRequest[string]{
-		Type: "document", Permission: "view", Subject: userOf(args[0]), Columns: columns, ID: idOf,
-		PageSize: number(args[1]), MaxChecks: number(args[2]), MaxFilterSize: 2000,
-	}
-	request.Rows = func(_ context.Context, q client.RowQuery[string]) ([]string, error) {
-		rows, entry := slices.Clone(table), strconv.Itoa(q.Limit)
-		if q.After != nil {
-			rows = rows[slices.Index(rows, *q.After)+1:]
-		}
-		if q.Filter != nil {
-			entry += "f"
-			rows = matching(q.Filter, rows)
-		}
-		trace = append(trace, entry)
-		return rows[:min(len(rows), q.Limit)], nil
-	}
-	for {
-		page, err := client.Search(d.ctx, d.client, request)
-		trace = append(trace, fmt.Sprintf("[%s %t %d %d]", strings.Join(page.Rows, ","), page.Incomplete, page.Conditional, page.Invalid))
-		if page.Next == nil {
-			return strings.Join(trace, " "), err
-		}
-		request.After = page.Next
-	}
 }
 
 // watch TOKEN COUNT answers with the numbers of written and deleted tuples in the next revisions.

@@ -65,23 +65,6 @@ var scenarios = []scenario{
 		s.want("read news", "banned/rex/ viewer/*/")
 		s.want("read shift", "viewer/ann/on_duty")
 	}},
-	{"Search", func(s *session) {
-		s.store("folder:f#viewer@user:ann", "document:a#folder@folder:f", "document:b#folder@folder:f", "document:b#banned@user:ann",
-			"document:c#viewer@user:ann[on_duty]", "document:d#viewer@user:ann", "document:e#folder@folder:f")
-		const rows = " x1/g x#2/g a/f x3/g x4/g x5/g b/f c/g d/g x6/g e/f"
-		s.want("search ann 2 100"+rows, "4 4f [a/f,d/g false 1 1] 4 [e/f false 0 0]")
-		s.want("search ann 2 5"+rows, "4 1f [a/f true 0 1] 4 [d/g,e/f false 1 0] 4 [ false 0 0]")
-		s.want("search nobody 2 100"+rows, "4 [ false 0 1]")
-	}},
-	{"SearchReadsUnfilteredRowsIfTheFilterIsTooLarge", func(s *session) {
-		// The drivers allow 2,000 values.
-		var tuples []string
-		for i := range 2001 {
-			tuples = append(tuples, fmt.Sprintf("document:d%d#viewer@user:ann", i))
-		}
-		s.store(tuples...)
-		s.want("search ann 2 100 x1/g x2/g x3/g x4/g x5/g d7/g", "4 4 [d7/g false 0 0]")
-	}},
 	{"ThePageCheckSeesWhatTheRowFilterCannot", func(s *session) {
 		s.store("folder:f#viewer@user:ann", "document:a#folder@folder:f", "document:b#folder@folder:f", "document:b#banned@user:ann",
 			"document:c#viewer@user:ann[on_duty]", "document:d#folder@folder:f", "document:e#viewer@user:ben")
@@ -171,7 +154,7 @@ var scenarios = []scenario{
 			for command, want := range map[string]string{
 				"check plan view eve": "denied false", "checks eve plan/view plan/view": "false, false", "batch eve plan/view": "false",
 				"explain plan eve": "denied no: user:eve cannot view document:plan", "objects eve": "", "subjects plan": "", "read plan": "",
-				"search eve 1 10 plan/f": "2 [ false 0 0]", "filter eve {} plan/f": "",
+				"filter eve {} plan/f": "",
 			} {
 				s.proxy.TakeRequests()
 				s.want(command, want)
@@ -347,7 +330,7 @@ var httpScenarios = []scenario{
 		server := httptest.NewServer(proxy)
 		defer server.Close()
 		s.want(fmt.Sprint("connect ", s.tenant, " 120 - ", server.URL), "ok")
-		s.want("search ann 2 100 x1/g x2/g x3/g x4/g d0000/g d1499/g", "4 4f [d0000/g,d1499/g false 0 0]")
+		s.want("filter ann {} x/g d0000/g d1499/g", "d0000/g d1499/g")
 	}},
 	{"AnUnknownCertificateIsRefused", func(s *session) {
 		server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { s.t.Error("got a request with the key, want none") }))

@@ -115,11 +115,9 @@ func TestDeepGraphs_FitTheStack(t *testing.T) {
 			objects := &graph.ObjectsQuestion{Type: "doc", Permission: "top", Subjects: q.Subjects, Limits: q.Limits}
 			accept(g.ListObjects(ctx, v, objects, stop))
 			accept(g.ListSubjects(ctx, v, &graph.SubjectsQuestion{Object: q.Object, Permission: "top", Type: "user", Limits: q.Limits}, stop))
-			for _, isSuperset := range []bool{false, true} {
-				filter, _, err := g.RowFilter(ctx, v, objects, graph.FilterOptions{Columns: []string{"parent@doc"}, Limit: 1, Superset: isSuperset})
-				if !errors.As(err, new(*graph.FilterSizeError)) {
-					accept(filter, err)
-				}
+			filter, _, err := g.RowFilter(ctx, v, objects, graph.FilterOptions{Columns: []string{"parent@doc"}, Limit: 1})
+			if !errors.As(err, new(*graph.FilterSizeError)) {
+				accept(filter, err)
 			}
 			tree, _, err := g.Expand(ctx, v, &graph.ExpandQuestion{Object: q.Object, Permission: "top", Depth: -1, MaxNodes: 200})
 			accept(tree, err)

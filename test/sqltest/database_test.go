@@ -53,16 +53,18 @@ type database struct {
 
 // forEachDatabase runs a test with an empty database of each dialect.
 func forEachDatabase(t *testing.T, test func(*testing.T, database)) {
-	t.Run("PostgreSQL", func(t *testing.T) {
-		_, address, _ := strings.Cut(pgtest.Shared(t).NewDatabase(t).OwnerURL, "://")
-		test(t, database{client.PostgreSQL, "postgresql://" + address})
-	})
+	t.Run("PostgreSQL", func(t *testing.T) { test(t, newPostgreSQL(t)) })
 	t.Run("SQLite", func(t *testing.T) {
 		test(t, database{client.SQLite, "sqlite:///" + filepath.Join(t.TempDir(), "app.db")})
 	})
 	if *nightly {
 		t.Run("MariaDB", func(t *testing.T) { test(t, startMariaDB(t)) })
 	}
+}
+
+func newPostgreSQL(t *testing.T) database {
+	_, address, _ := strings.Cut(pgtest.Shared(t).NewDatabase(t).OwnerURL, "://")
+	return database{client.PostgreSQL, "postgresql://" + address}
 }
 
 func startMariaDB(t *testing.T) database {

@@ -82,7 +82,7 @@ func TestRecipes_CountSortAndCheckEachPage(t *testing.T) {
 				harness.NoError(t, err)
 				got["database/sql"] = append(got["database/sql"], page{p.User, p.Number, total, idsOf(documents)})
 			}
-			testSearch(t, c, db, visible)
+			testLoadMore(t, c, db, "ben", visible)
 			testPlans(t, c, db)
 			got["Drizzle"] = drive[[]page](t, "TypeScript", "drizzle", arguments)
 			if *nightly {
@@ -97,6 +97,34 @@ func TestRecipes_CountSortAndCheckEachPage(t *testing.T) {
 	})
 }
 
+func TestLoadMore_ChecksRowsInBatchesIfTheFilterIsTooLarge(t *testing.T) {
+	// Most of Mia's shares are not in the table. Her rows are so sparse that a page needs several batches, and all titles are equal.
+	rows, want := tables{}, []string{}
+	var tuples []string
+	for id := range 2500 {
+		rows.add("documents", id, "", nil, false)
+		if id%50 == 0 {
+			tuples, want = append(tuples, fmt.Sprintf("document:%d#viewer@user:mia", id)), append(want, fmt.Sprint(id))
+		}
+	}
+	for i := range 10_000 {
+		tuples = append(tuples, fmt.Sprintf("document:%d#viewer@user:mia", 5000+i))
+	}
+	c, _ := startPemba(t, recipes+"policy.yaml", tuples)
+	d := newPostgreSQL(t)
+	d.load(t, harness.ReadFile(t, recipes+"tables.sql"), rows)
+	db := harness.Must(rowfilters.Open(d.URL))
+	defer db.Close()
+	_, _, err := rowfilters.List(t.Context(), c, db, userOf("mia"), 1)
+	if reason := harness.ErrorAs[*client.Error](t, err).Reason; reason != client.ReasonFilterTooLarge {
+		t.Fatalf("got the reason %s, want a filter that is too large", reason)
+	}
+	testLoadMore(t, c, db, "mia", want)
+	if documents, err := rowfilters.LoadMore(t.Context(), c, db, userOf("not valid"), nil); err == nil {
+		t.Errorf("got %v for an invalid user, want the filter's error", documents)
+	}
+}
+
 func idsOf(documents []rowfilters.Document) (ids []string) {
 	for _, d := range documents {
 		ids = append(ids, fmt.Sprint(d.ID))
@@ -104,15 +132,18 @@ func idsOf(documents []rowfilters.Document) (ids []string) {
 	return ids
 }
 
-func testSearch(t *testing.T, c *client.Client, db *sql.DB, want []string) {
+func testLoadMore(t *testing.T, c *client.Client, db *sql.DB, user string, want []string) {
 	var got []string
-	var found client.SearchPage[rowfilters.Document]
-	for more := true; more; more = found.Next != nil {
-		found = harness.Must(rowfilters.Search(t.Context(), c, db, userOf("ben"), found.Next))
-		got = append(got, idsOf(found.Rows)...)
+	for after := (*rowfilters.Document)(nil); ; {
+		documents := harness.Must(rowfilters.LoadMore(t.Context(), c, db, userOf(user), after))
+		got = append(got, idsOf(documents)...)
+		if len(documents) < 20 {
+			break
+		}
+		after = &documents[19]
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("search (-want +got):\n%s", diff)
+		t.Errorf("LoadMore for %s (-want +got):\n%s", user, diff)
 	}
 }
 

@@ -53,11 +53,7 @@ type RowFilterRequest struct {
 	Within *ColumnValues `protobuf:"bytes,10,opt,name=within,proto3" json:"within,omitempty"`
 	// Maximum number of values in the whole filter, including those of within. The default is 10,000,
 	// and the maximum is 100,000.
-	Limit uint32 `protobuf:"varint,11,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Return a filter that matches every allowed row, but may match denied rows too. Use it only if
-	// you check every row. It ignores exclusions, and accepts columns with a caveat or an expiration.
-	// Rows with a conditional decision match too, unless they would make the filter too large.
-	Superset      bool `protobuf:"varint,12,opt,name=superset,proto3" json:"superset,omitempty"`
+	Limit         uint32 `protobuf:"varint,11,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -167,13 +163,6 @@ func (x *RowFilterRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
-}
-
-func (x *RowFilterRequest) GetSuperset() bool {
-	if x != nil {
-		return x.Superset
-	}
-	return false
 }
 
 // RowFilterResponse is a filter for the application's database.
@@ -480,7 +469,7 @@ var File_pemba_v1_row_filter_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_row_filter_proto_rawDesc = "" +
 	"\n" +
-	"\x19pemba/v1/row_filter.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x14pemba/v1/tuple.proto\"\xca\x03\n" +
+	"\x19pemba/v1/row_filter.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x14pemba/v1/tuple.proto\"\xae\x03\n" +
 	"\x10RowFilterRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1e\n" +
@@ -495,8 +484,7 @@ const file_pemba_v1_row_filter_proto_rawDesc = "" +
 	"\acolumns\x18\t \x03(\tR\acolumns\x12.\n" +
 	"\x06within\x18\n" +
 	" \x01(\v2\x16.pemba.v1.ColumnValuesR\x06within\x12\x14\n" +
-	"\x05limit\x18\v \x01(\rR\x05limit\x12\x1a\n" +
-	"\bsuperset\x18\f \x01(\bR\bsuperset\"\xb3\x01\n" +
+	"\x05limit\x18\v \x01(\rR\x05limit\"\xb3\x01\n" +
 	"\x11RowFilterResponse\x12+\n" +
 	"\x06filter\x18\x01 \x01(\v2\x13.pemba.v1.RowFilterR\x06filter\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12?\n" +

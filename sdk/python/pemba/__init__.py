@@ -10,13 +10,12 @@ from ._model import (
 )
 from ._removal import Access, KeptTuple, Offboarding, Removal
 from ._rowfilter import RowFilter, Within
-from ._search import RowQuery, SearchPage
 from .reasons import Reason
 
 __all__ = [
     "Answer", "AsyncClient", "AtLeast", "BatchAnswer", "Caveat", "Change", "Check", "Client", "Code", "Consistency", "Context", "Decision",
-    "Deletion", "Exactly", "Explanation", "Filter", "ListedSubject", "Object", "ObjectQuery", "PembaError", "Reason", "Result", "Revision", "RowQuery",
-    "SearchPage", "Subject", "SubjectQuery", "Tuple", "WriteResult", "is_valid_id",
+    "Deletion", "Exactly", "Explanation", "Filter", "ListedSubject", "Object", "ObjectQuery", "PembaError", "Reason", "Result", "Revision",
+    "Subject", "SubjectQuery", "Tuple", "WriteResult", "is_valid_id",
     "Access", "KeptTuple", "Offboarding", "Removal",
     "Column", "ColumnType", "RowFilter", "Within",
 ]

@@ -7,19 +7,18 @@ import functools
 import inspect
 import ssl
 import sys
-from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Iterable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from ._client import AsyncClient
-from ._columns import Column
 from ._headers import Headers
-from ._model import UNSET, Consistency, ObjectQuery, Tuple
+from ._model import UNSET
 from ._rowfilter import RowFilter
-from ._search import Row, RowQuery, SearchPage
 from ._urllib3 import BlockingIO
 
 P = ParamSpec("P")
 T = TypeVar("T")
+Row = TypeVar("Row")
 
 
 class _Core(AsyncClient):
@@ -111,18 +110,3 @@ class Client:
     def check_page(self, filter: RowFilter, rows: Iterable[Row], *, id: Callable[[Row], str]) -> list[Row]:
         """Checks the rows that a filter has selected in one batch, and returns the allowed ones; see AsyncClient.check_page."""
         return _finish(self._core.check_page(filter, rows, id=id))
-
-    def search(
-        self, query: ObjectQuery, *, rows: Callable[[RowQuery[Row]], Sequence[Row]], id: Callable[[Row], str], page_size: int,
-        after: Row | None = None, columns: Mapping[str, Column] | None = None, max_checks: int = 20_000, max_filter_size: int = 10_000,
-        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
-    ) -> SearchPage[Row]:
-        """Is like AsyncClient.search, but rows is an ordinary function."""
-
-        async def read_rows(row_query: RowQuery[Row]) -> Sequence[Row]:
-            return rows(row_query)
-
-        return _finish(self._core.search(
-            query, rows=read_rows, id=id, page_size=page_size, after=after, columns=columns, max_checks=max_checks, max_filter_size=max_filter_size,
-            tenant=tenant, headers=headers, consistency=consistency, contextual=contextual,
-        ))

@@ -6,14 +6,14 @@ import time
 import uuid
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing
-from dataclasses import dataclass, replace as replace_fields
+from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Literal, TypeVar
 from urllib.parse import quote
 
 from . import _codec as codec, _general as general, wire
 from ._aiohttp import AsyncIO
-from ._codec import MAX_BATCH, Message
+from ._codec import Message
 from ._columns import Column, validate_columns
 from ._errors import LOST_REASONS, PembaError, ended_early, is_conclusive, lost_writes, no_decision, unknown_outcome
 from ._headers import Headers, normalize
@@ -24,11 +24,11 @@ from ._model import (
 )
 from ._removal import Offboarding, Removal, decode_offboarding, decode_removal
 from ._rowfilter import Question, RowFilter, Within, encode_within
-from ._search import NO_FILTER_REASONS, Row, RowQuery, SearchPage, fill, with_ids
 from ._tokens import WriteTokens
 from ._transport import Call, Key, Repeat, Transport
 
 T = TypeVar("T")
+Row = TypeVar("Row")
 
 # The timeouts of a client that has none, in seconds.
 _DEFAULT_TIMEOUT, _DELETION_TIMEOUT, _REVIEW_TIMEOUT = 5.0, 20.0, 60.0
@@ -242,11 +242,11 @@ class AsyncClient:
             limit: The maximum number of values, up to 100,000. If even a plain list of IDs exceeds it, the error's reason is FILTER_TOO_LARGE.
         """
         question = Question(query, self._tenant if tenant is UNSET else tenant, headers, consistency, list(contextual))
-        return await self._row_filter(question, validate_columns(columns), {"limit": limit, "within": None if within is UNSET else encode_within(within)})
-
-    async def _row_filter(self, question: Question, columns: dict[str, Column], options: Message) -> RowFilter:
-        call = self._call("PermissionService/RowFilter", question.tenant, question.headers)
-        fields = codec.encode_object_query(question.query) | options | {"columns": sorted(columns.keys() - {"id"})}
+        columns = validate_columns(columns)
+        call = self._call("PermissionService/RowFilter", question.tenant, headers)
+        fields = codec.encode_object_query(query) | {
+            "columns": sorted(columns.keys() - {"id"}), "limit": limit, "within": None if within is UNSET else encode_within(within),
+        }
         response: wire.RowFilterResponse = await self._read(
             call, question.consistency, question.contextual, lambda scope: self._transport.unary(call, scope | fields)
         )
@@ -259,76 +259,20 @@ class AsyncClient:
         repeat the filter's question and options, at its revision or a later one. Rows with a conditional decision or an invalid ID are
         omitted. It raises PembaError if any check fails.
         """
-        question, found = filter._question, with_ids(rows, id)
-        if question.consistency != "latest":
-            question = replace_fields(question, consistency=AtLeast(filter.token))
-        page: SearchPage[Row] = SearchPage(rows=[], next=None)
-        fill(page, len(found), found, iter((await self._check_rows(question, found)).results))
-        return page.rows
-
-    async def _check_rows(self, question: Question, rows: Sequence[tuple[object, str]]) -> BatchAnswer:
-        """Checks the rows whose ID is valid."""
-        query = question.query
-        checks = [Check(Object(query.type, id), query.permission, query.subject, query.context) for _, id in rows if is_valid_id(id)]
-        return await self.batch_check(
-            checks, tenant=question.tenant, headers=question.headers, consistency=question.consistency, contextual=question.contextual
+        question, query = filter._question, filter._question.query
+        pairs = [(row, id(row)) for row in rows]
+        if not all(isinstance(row_id, str) for _, row_id in pairs):
+            raise TypeError("the function id must return a string")
+        pairs = [(row, row_id) for row, row_id in pairs if is_valid_id(row_id)]
+        batch = await self.batch_check(
+            [Check(Object(query.type, row_id), query.permission, query.subject, query.context) for _, row_id in pairs],
+            tenant=question.tenant, headers=question.headers, contextual=question.contextual,
+            consistency="latest" if question.consistency == "latest" else AtLeast(filter.token),
         )
-
-    async def search(
-        self, query: ObjectQuery, *, rows: Callable[[RowQuery[Row]], Awaitable[Sequence[Row]]], id: Callable[[Row], str], page_size: int,
-        after: Row | None = None, columns: Mapping[str, Column] | None = None, max_checks: int = 20_000, max_filter_size: int = 10_000,
-        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
-    ) -> SearchPage[Row]:
-        """Returns one page of the rows of your database on which a subject has a permission; see docs/guides/row-filters.md.
-
-        The timeout limits each of its questions to pemba, and not the time of your database.
-
-        Args:
-            rows: Reads the next rows in a total order, so use the ID as the last sort key. Fewer rows than the limit signal the end.
-            id: Returns the ID of the object that a row stands for.
-            after: The "next" of the previous page.
-            columns: Describes the table. Unlike for row_filter, a column's tuples may have a caveat or an expiry. The default is only "id", as text.
-            max_checks: Limits the rows that are checked for one page.
-            max_filter_size: If the filter needs more values than this, rows are read without one.
-        """
-        if page_size <= 0 or max_checks <= 0:
-            raise ValueError("page_size and max_checks must be positive")
-        # A search without rows sends no request, but must not hide mistakes.
-        question = Question(query, tenant, headers, consistency, list(contextual))
-        await self._check_rows(question, [])
-        table = validate_columns({"id": Column("", "text")} if columns is None else columns)
-        page: SearchPage[Row] = SearchPage(rows=[], next=after)
-        # Round 0 reads two pages without a filter. Round 1 fetches the filter, and each later round doubles the rows.
-        round, size, budget, filter = 0, min(2 * page_size, MAX_BATCH), max_checks, None
-        while len(page.rows) < page_size:
-            if budget == 0:
-                page.incomplete = True
-                break
-            if round == 1:
-                try:
-                    filter = await self._row_filter(question, table, {"limit": max_filter_size, "superset": True})
-                except PembaError as error:
-                    if error.reason not in NO_FILTER_REASONS:
-                        raise
-                if filter is not None and filter._is_empty():
-                    page.next = None
-                    break
-            if round > 1:
-                size = min(2 * size, MAX_BATCH)
-            limit = min(size, budget)
-            found = with_ids((await rows(RowQuery(page.next, limit, filter)))[:limit], id)
-            budget -= len(found)
-            answer = await self._check_rows(question, found)
-            if answer.token:
-                # All later calls read the same revision.
-                page.token = answer.token
-                question = replace_fields(question, consistency=Exactly(answer.token))
-            has_consumed_all = fill(page, page_size, found, iter(answer.results))
-            if has_consumed_all and len(found) < limit:
-                page.next = None
-                break
-            round += 1
-        return page
+        for result in batch.results:
+            if result.error:
+                raise result.error
+        return [row for (row, _), result in zip(pairs, batch.results, strict=True) if result.allowed]
 
     async def write(
         self, *, create: Iterable[Tuple] = (), touch: Iterable[Tuple] = (), delete: Iterable[Tuple] = (), replace: Iterable[Tuple] = (),

@@ -127,9 +127,6 @@ class RowFilter:
 
         return visit(self._root)
 
-    def _is_empty(self) -> bool:
-        return self._root == _Test(False, "id", [])
-
     def _render(self, dialect: str) -> tuple[str, list[object]]:
         if dialect not in DIALECTS:
             raise ValueError(f'unknown dialect {dialect!r}; use "postgresql", "mysql" or "sqlite"')

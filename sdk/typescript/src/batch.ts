@@ -3,7 +3,7 @@
 import type * as wire from "./wire.js";
 
 /** A node's limit on the checks in a batch. */
-export const MAX_BATCH = 1000;
+const MAX_BATCH = 1000;
 
 /** Limits the JSON of the checks in one request, so that a node with little memory accepts it. */
 const MAX_BYTES = 500_000;

@@ -10,7 +10,6 @@ import * as model from "./model.js";
 import type { Answer, Check, Consistency, Filter, ObjectQuery, PermissionQuery, Result, ReviewQuery, SubjectQuery, Tuple } from "./model.js";
 import type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
 import { encodeWithin, RowFilter, type RowFilterOptions } from "./rowfilter.js";
-import { search, type SearchOptions, type SearchPage } from "./search.js";
 import { WriteTokens } from "./tokens.js";
 import { Transport, type Call, type Key } from "./transport.js";
 import type * as wire from "./wire.js";
@@ -293,17 +292,12 @@ export class Client {
    * A row whose columns equal its tuples matches if and only if check is true at the filter's revision. It throws the reason
    * FILTER_TOO_LARGE if even a plain list of IDs exceeds the limit.
    */
-  rowFilter(query: ObjectQuery, options: RowFilterOptions): Promise<RowFilter> {
-    return this.#rowFilter(query, options, false);
-  }
-
-  /** With superset, the filter may match denied rows. Only search asks for that, because it checks every row. */
-  async #rowFilter(query: ObjectQuery, all: RowFilterOptions, superset: boolean): Promise<RowFilter> {
+  async rowFilter(query: ObjectQuery, all: RowFilterOptions): Promise<RowFilter> {
     const { columns: given, within, limit, ...options } = all;
     const { type, ...question } = query;
     const columns = validateColumns(given);
     const fields = {
-      ...model.encodeObjectQuery(query), limit, superset,
+      ...model.encodeObjectQuery(query), limit,
       columns: [...columns.keys()].filter((name) => name !== "id").sort(),
       within: "within" in all ? encodeWithin(within) : undefined,
     };
@@ -311,11 +305,6 @@ export class Client {
       this.#transport.unary<wire.RowFilterResponse>(call, { ...request, ...fields }));
     const consistency = options.consistency === "latest" ? "latest" : { atLeast: response.token };
     return new RowFilter(response, columns, (ids) => this.batchCheck(ids.map((id) => ({ ...question, object: { type, id } })), { ...options, consistency }));
-  }
-
-  /** Returns one page of the rows of your database on which a subject has a permission; see docs/guides/row-filters.md. */
-  search<Row>(query: ObjectQuery, options: SearchOptions<Row>): Promise<SearchPage<Row>> {
-    return search({ batchCheck: (checks, o) => this.batchCheck(checks, o), supersetFilter: (o) => this.#rowFilter(query, o, true) }, query, options);
   }
 
   /**

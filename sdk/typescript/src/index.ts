@@ -15,7 +15,6 @@ export type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
 export type { Reason } from "./reasons.js";
 export type { Access, KeptTuple, Offboarding, Removal } from "./removal.js";
 export type { FoldFunctions, RowFilter, RowFilterOptions, Within } from "./rowfilter.js";
-export type { RowQuery, SearchOptions, SearchPage } from "./search.js";
 export type { Dialect } from "./sql.js";
 export type { Key } from "./transport.js";
 export type { wire };

@@ -65,11 +65,6 @@ export class RowFilter {
     this.#check = check;
   }
 
-  /** @internal Reports whether the filter is "id in []". */
-  get isEmpty(): boolean {
-    return this.#root.op === "in" && this.#root.ids.length === 0;
-  }
-
   /**
    * Renders a parenthesized condition for a WHERE clause, with the placeholders $1, $2 and so on for PostgreSQL, and ? otherwise.
    * "before" has the query's parameters that precede the condition, and "values" begins with them. IDs never appear in the text.
@@ -107,7 +102,8 @@ export class RowFilter {
    * or a later one. Rows with a conditional decision or an invalid ID are omitted. It throws a PembaError if any check fails.
    */
   async checkPage<Row>(rows: readonly Row[], id: (row: Row) => string): Promise<Row[]> {
-    const ids = idsOf(rows, id);
+    const ids = rows.map((row) => id(row));
+    if (ids.some((text) => typeof text !== "string")) throw new TypeError("the function id must return a string");
     const { results } = await this.#check(ids.filter(isValidId));
     for (const { error } of results) if (error) throw error;
     return rows.filter((_, i) => isValidId(ids[i]!)).filter((_, i) => results[i]!.allowed);
@@ -132,12 +128,6 @@ export class RowFilter {
       and: (operands) => `(${operands.join(" AND ")})`,
     });
   }
-}
-
-export function idsOf<Row>(rows: readonly Row[], id: (row: Row) => string): string[] {
-  const ids = rows.map((row) => id(row));
-  if (ids.some((text) => typeof text !== "string")) throw new TypeError("the function id must return a string");
-  return ids;
 }
 
 export function encodeWithin(within: Within | undefined): Within {

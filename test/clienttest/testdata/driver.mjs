@@ -126,22 +126,6 @@ const commands = {
     return rows.filter((row) => matches(lastFilter, row)).join(" ");
   },
   page: async (...rows) => (await lastFilter.checkPage(rows, idOf)).join(" "),
-  async search(user, pageSize, maxChecks, ...table) {
-    const trace = [];
-    function rows({ after, limit, filter }) {
-      trace.push(limit + (filter ? "f" : ""));
-      return table.slice(table.indexOf(after) + 1).filter((row) => !filter || matches(filter, row)).slice(0, limit);
-    }
-    const query = { type: "document", permission: "view", subject: userOf(user) };
-    let page;
-    do {
-      page = await client.search(query, {
-        rows, id: idOf, columns, pageSize: Number(pageSize), maxChecks: Number(maxChecks), maxFilterSize: 2000, after: page?.next,
-      });
-      trace.push(`[${page.rows} ${page.incomplete} ${page.conditional} ${page.invalid}]`);
-    } while (page.next);
-    return trace.join(" ");
-  },
   async watch(from, count) {
     const revisions = [];
     for await (const { changes } of client.watch({ from })) {
@@ -188,7 +172,7 @@ const commands = {
       () => client.review({ all: true }, { tenant: undefined }),
       () => client.deleteMatching(documentOf("plan"), { tenant: undefined }),
       () => client.watch({ tenant: undefined }).next(),
-      () => client.search({ type: "document", permission: "view", subject: userOf("ann") }, { rows: () => [], id: String, pageSize: 1, tenant: undefined }),
+      () => client.rowFilter({ type: "document", permission: "view", subject: userOf("ann") }, { columns, tenant: undefined }),
       () => client.check(check, { headers: { Authorization: "Bearer other" } }),
       () => client.check(check, { headers: { "pemba-tenant": "other" } }),
       () => client.check(check, { headers: { "content-length": "0" } }),
@@ -212,7 +196,7 @@ const commands = {
       () => client.deleteMatching({ type: "document", id: "plan", subject: userOf("ann") }),
       () => client.readTuples({ type: "document" }, { limit: 1 }).next(),
       () => client.watch({ form: "token" }).next(),
-      () => client.search({ type: "document", permission: "view", subject: userOf("ann") }, { rows: () => [], id: String, pageSize: 1, cursor: "" }),
+      () => client.rowFilter({ type: "document", permission: "view", subject: userOf("ann") }, { columns, cursor: "" }),
     ]) {
       if ((await Promise.resolve().then(mistake).catch(describe)) !== "refused") return `accepted ${mistake}`;
     }

@@ -187,28 +187,6 @@ class Driver:
     def page(self, *rows):
         return " ".join(wait(self.client.check_page(self.last_filter, iter(rows), id=lambda row: row.split("/")[0])))
 
-    def search(self, user, page_size, max_checks, *table):
-        trace, after = [], None
-
-        def rows(query):
-            found = table[table.index(query.after) + 1 :] if query.after else table
-            found = [row for row in found if not query.filter or matches(query.filter, row)]
-            trace.append(f"{query.limit}{'f' if query.filter else ''}")
-            return found[: query.limit]
-
-        async def async_rows(query):
-            return rows(query)
-
-        while True:
-            page = wait(self.client.search(
-                ObjectQuery("document", "view", Subject("user", user)), rows=async_rows if IS_ASYNC else rows, id=lambda row: row.split("/")[0],
-                columns=COLUMNS, max_filter_size=2000, page_size=int(page_size), max_checks=int(max_checks), after=after,
-            ))
-            trace.append(f"[{','.join(page.rows)} {json.dumps(page.incomplete)} {page.conditional} {page.invalid}]")
-            after = page.next
-            if after is None:
-                return " ".join(trace)
-
     def watch(self, token, count):
         revisions = take(self.client.watch(after=token), int(count))
         return ", ".join(f"+{sum(not c.deleted for c in r.changes)} -{sum(c.deleted for c in r.changes)}" for r in revisions)
@@ -250,7 +228,7 @@ class Driver:
             lambda: wait(client.write(touch=[viewer("plan", "ann")], if_allowed=iter([]))),
             lambda: wait(client.write(touch=[viewer("plan", "ann")], if_allowed=check)),
             lambda: wait(client.write(touch=[viewer("plan", "ann")], contextual=[viewer("plan", "ann")])),
-            lambda: wait(client.search(ObjectQuery("document", "view", check.subject), rows=None, id=str, page_size=1, tenant=None)),
+            lambda: wait(client.row_filter(ObjectQuery("document", "view", check.subject), columns=COLUMNS, tenant=None)),
             lambda: take(client.watch(tenant=None), 1),
             lambda: wait(client.check(check, consistency=pemba.AtLeast(wait(client.write()).token))),
             lambda: wait(client.batch_check([], consistency=wait(client.write()).token)),

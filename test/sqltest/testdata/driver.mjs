@@ -38,9 +38,8 @@ const commands = {
     const columns = { id: { sql: "id", type: "text" } };
     for (const wrong of [...mappings.map(columnsOf), ["id"], { id: "id" }, { id: { type: "text", join: "shares" } }]) {
       await assert.rejects(client.rowFilter(query, { columns: wrong }), TypeError);
-      await assert.rejects(client.search(query, { columns: wrong, rows: () => [], id: String, pageSize: 1 }), TypeError);
     }
-    for (const wrong of [{ within: undefined }, { within: { column: "org@org", ids: "acme" } }, { superset: true }, { tenant: undefined }]) {
+    for (const wrong of [{ within: undefined }, { within: { column: "org@org", ids: "acme" } }, { limt: 1 }, { tenant: undefined }]) {
       await assert.rejects(client.rowFilter(query, { columns, ...wrong }), TypeError);
     }
     const withoutSql = await client.rowFilter(query, { columns: { id: { type: "text" } } });

@@ -94,10 +94,8 @@ def mistakes(url, mappings):
     client, query, columns = client_of(url), query_of("0"), {"id": pemba.Column("id", "text")}
     for wrong in [*map(columns_of, mappings), ["id"], {"id": "id"}]:
         rejects(client.row_filter, query, columns=wrong)
-        rejects(client.search, query, columns=wrong, rows=lambda _: [], id=str, page_size=1)
     for within in None, pemba.Within("org@org", "acme"), pemba.Within("org@org", [1]):
         rejects(client.row_filter, query, columns=columns, within=within)
-    rejects(client.row_filter, query, columns=columns, superset=True)
     rejects(client.row_filter, query, columns=columns, tenant=None)
     rejects(client.row_filter(query, columns={"id": pemba.Column("", "text")}).sql, "sqlite")
     row_filter = client.row_filter(query, columns=columns)

@@ -164,7 +164,7 @@ for (const [library, settings] of Object.entries({ http: {}, fetch: { fetch } })
       () => client.batchCheck([view("lost", "eve")]),
       () => client.explain(view("lost", "eve")),
       () => collect(client.listObjects(query)),
-      () => client.search(query, { rows: () => ["lost"], id: String, pageSize: 1 }),
+      () => client.rowFilter(query, { columns: { id: { type: "text" } } }),
       () => client.listPermissions({ object: document("lost"), subject: user("eve") }),
       () => client.review({ all: true }),
       () => client.call("SchemaService/ReadSchema"),
