@@ -23,6 +23,8 @@ definition user {}
 definition org {
 	relation member: user
 	relation suspended: user | user:*
+	relation partner: user | org
+	permission visit = partner
 }
 definition project {
 	relation org: org
@@ -36,6 +38,8 @@ definition doc {
 	relation guest: user | user:* | group#member
 	relation banned: user | group#member
 	relation required: group
+	relation reviewers: group
+	permission review = reviewers->member
 	permission edit = ((editor & project->member) + guest) - (banned + project->suspended)
 	permission approve = required.all(member)
 }`
@@ -55,66 +59,113 @@ func (w *world) storedAt(revision uint64) []tuple.Tuple {
 	return slices.Collect(harness.Must(w.cluster.Store().View(w.open().name.stored, revision)).Tuples(tuple.Filter{}))
 }
 
-// deleteObject returns the sorted kept tuples of a deletion, or the reason of its error. It fails the test unless exactly the
-// reported tuples are gone, and all others that name the object are reported as kept.
+// names reports whether t has o on either side.
+func names(t tuple.Tuple, o tuple.Object) bool { return t.Object == o || t.Subject.Object() == o }
+
+// deleteObject returns the reason of a deletion's error, if any, followed by the sorted tuples that still name the object. After
+// a success, it fails the test unless exactly the reported tuples are gone, and all others that name the object are reported as kept.
 func (w *world) deleteObject(r DeleteObjectRequest) string {
 	w.t.Helper()
-	want := w.storedAt(0)
-	var kept []string
+	before := w.storedAt(0)
+	var deleted, kept []tuple.Tuple
 	err := w.open().DeleteObject(w.t.Context(), ann, r, func(removal *Removal) error {
+		deleted = removal.Deleted
 		for _, k := range removal.Kept {
-			kept = append(kept, k.String())
+			kept = append(kept, k.Tuple)
 		}
-		want = slices.DeleteFunc(want, func(t tuple.Tuple) bool {
-			isDeleted := slices.Contains(removal.Deleted, t)
-			isNamed := t.Object == r.Object || t.Subject.Object() == r.Object
-			if isKept := slices.Contains(kept, t.String()); isNamed != (isDeleted != isKept) {
-				w.t.Errorf("deleting %s: got deleted=%t and kept=%t for %s", r.Object, isDeleted, isKept, t)
-			}
-			return isDeleted && !r.DryRun
-		})
 		return nil
 	})
-	if got := w.storedAt(0); !slices.Equal(got, want) {
-		w.t.Errorf("deleting %s: got the tuples %v and the error %v, want %v", r.Object, got, err, want)
+	after := w.storedAt(0)
+	var left []string
+	for _, t := range before {
+		isGone, isDeleted, isKept := !slices.Contains(after, t), slices.Contains(deleted, t), slices.Contains(kept, t)
+		isReported := names(t, r.Object) == (isDeleted != isKept) && isGone == (isDeleted && !r.DryRun)
+		if err == nil && !isReported || isGone && (r.DryRun || !names(t, r.Object)) {
+			w.t.Errorf("%+v: got gone=%t, deleted=%t and kept=%t for %s", r, isGone, isDeleted, isKept, t)
+		}
+		if names(t, r.Object) && !isGone && !isDeleted {
+			left = append(left, t.String())
+		}
 	}
+	slices.Sort(left)
 	if err != nil {
-		return reasonOf(w.t, err)
+		left = slices.Insert(left, 0, reasonOf(w.t, err))
 	}
-	slices.Sort(kept)
-	return strings.Join(kept, " ")
+	return strings.Join(left, " ")
 }
 
-func TestDeleteObject_KeepsOnlyWhatMayLiftABan(t *testing.T) {
+// manage registers a sync for some shapes.
+func (w *world) manage(shapes ...string) {
+	w.t.Helper()
+	if _, _, err := w.open().Syncs().Register(w.t.Context(), ann, RegisterSyncRequest{Name: "shop", Shapes: shapes, Source: "main"}); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func TestDeleteObject_Rules(t *testing.T) {
 	root := newWorld(t)
 	const (
-		linked      = "doc:a#project@project:p project:p#org@org:o"
-		project     = linked + " doc:b#project@project:p doc:b#editor@user:eve org:o#member@user:eve "
+		inherited   = "INHERITED_BAN "
+		managed     = "MANAGED_RELATION "
 		bannedGroup = "doc:a#banned@group:g#member group:g#member@user:eve"
+		links       = "doc:a#project@project:p project:p#org@org:o"
 	)
-	for i, c := range []struct{ object, tuples, want string }{
-		{"group:g", "group:g#member@user:ann group:g#member@group:g#member doc:a#guest@group:g#member doc:a#required@group:g", ""},
-		{"doc:a", project + bannedGroup + " doc:a#guest@user:* doc:a#banned@user:bob", ""},
-		{"project:p", project + "org:o#suspended@user:eve doc:a#guest@user:bob", ""},
-		{"project:p", project + "org:o#suspended@user:eve doc:a#guest@user:eve", linked},
-		{"project:p", project + "org:o#suspended@user:* doc:a#guest@user:bob", linked},
-		{"group:g", bannedGroup + " doc:a#guest@user:bob doc:a#banned@user:bob", ""},
-		{"group:g", bannedGroup + " doc:a#guest@user:* doc:b#guest@group:g#member", bannedGroup},
-		// The group h may be deleted concurrently, so its ban does not count.
-		{"group:g", bannedGroup + " doc:a#guest@user:eve doc:a#banned@group:h#member group:h#member@user:eve", bannedGroup},
-		{"group:g", "doc:a#required@group:g doc:a#required@group:h group:h#member@user:eve group:g#member@user:bob", "doc:a#required@group:g"},
-		{"user:eve", "doc:a#banned@user:eve doc:b#guest@user:eve", "doc:a#banned@user:eve"},
+	// want is the outcome of the deletion, and wantForced that of a second one with AllowAccessGain.
+	for i, c := range []struct{ object, tuples, managedShape, want, wantForced string }{
+		{"user:eve", bannedGroup + " doc:a#guest@user:* doc:b#guest@group:g#member doc:b#editor@user:eve", "", "", ""},
+		{"user:eve", "doc:a#banned@user:eve doc:b#guest@user:eve", "", "doc:a#banned@user:eve", ""},
+		{"doc:a", links + " " + bannedGroup + " doc:a#guest@user:* doc:a#banned@user:bob doc:a#required@group:g", "", "", ""},
+		{"group:g", "group:g#member@user:ann group:g#member@group:g#member doc:a#guest@group:g#member doc:a#reviewers@group:g", "", "", ""},
+
+		{"group:g", bannedGroup, "", inherited + bannedGroup, ""},
+		{"group:g", "group:h#member@group:g#member", "", inherited + "group:h#member@group:g#member", ""},
+		{"group:g", "doc:a#required@group:g doc:a#reviewers@group:g", "", inherited + "doc:a#required@group:g doc:a#reviewers@group:g", ""},
+		{"project:p", links, "", inherited + links, ""},
+		// A rejected deletion removes only the plain grant.
+		{"org:o", "project:p#org@org:o org:o#member@user:eve org:x#partner@org:o", "", inherited + "org:o#member@user:eve project:p#org@org:o", ""},
+
+		// Eve must stay in the banned group as long as she is a guest.
+		{"user:eve", bannedGroup + " doc:a#guest@user:eve doc:b#editor@user:eve", "doc#guest@user",
+			managed + "doc:a#guest@user:eve group:g#member@user:eve", managed + "doc:a#guest@user:eve group:g#member@user:eve"},
+		{"user:eve", "group:g#member@user:eve", "group#member@user", managed + "group:g#member@user:eve", managed + "group:g#member@user:eve"},
+		{"doc:a", "doc:a#banned@user:eve doc:a#guest@user:eve", "doc#guest@user",
+			managed + "doc:a#banned@user:eve doc:a#guest@user:eve", managed + "doc:a#banned@user:eve doc:a#guest@user:eve"},
+		{"user:eve", "doc:a#banned@user:eve doc:a#guest@user:eve", "doc#banned@user", "doc:a#banned@user:eve", "doc:a#banned@user:eve"},
+		{"project:p", "doc:a#project@project:p", "doc#project@project", inherited + "doc:a#project@project:p", managed + "doc:a#project@project:p"},
 	} {
 		w := root.newTenant(fmt.Sprint("t", i), suspensions)
 		harness.Must(w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, strings.Fields(c.tuples)...)}))
-		object := harness.Must(tuple.ParseObject(c.object))
-		for _, dryRun := range []bool{true, false} {
-			if got := w.deleteObject(DeleteObjectRequest{Object: object, DryRun: dryRun}); got != c.want {
-				t.Errorf("case %d: got %q kept, want %q", i, got, c.want)
-			}
+		if c.managedShape != "" {
+			w.manage(c.managedShape)
 		}
-		if got := w.deleteObject(DeleteObjectRequest{Object: object, AllowAccessGain: true}); got != "" {
-			t.Errorf("case %d: got %q kept although gains are allowed, want nothing", i, got)
+		object := harness.Must(tuple.ParseObject(c.object))
+		reason, _, _ := strings.Cut(c.want, " ")
+		if got := w.deleteObject(DeleteObjectRequest{Object: object, DryRun: true}); got != c.want && !strings.HasPrefix(got, reason+" ") {
+			t.Errorf("case %d: got %q in a dry run, want %q", i, got, reason)
+		}
+		if got := w.deleteObject(DeleteObjectRequest{Object: object}); got != c.want {
+			t.Errorf("case %d: got %q, want %q", i, got, c.want)
+		}
+		if got := w.deleteObject(DeleteObjectRequest{Object: object, AllowAccessGain: true}); got != c.wantForced {
+			t.Errorf("case %d: got %q with AllowAccessGain, want %q", i, got, c.wantForced)
+		}
+	}
+}
+
+func TestDeleteObject_RejectionsNameTheNextStep(t *testing.T) {
+	w := newWorld(t)
+	w.schema(suspensions)
+	w.touch("doc:a#project@project:p", "doc:a#banned@group:g#member", "doc:a#guest@user:eve", "doc:a#editor@user:eve", "project:q#org@org:o")
+	w.manage("doc#guest@user", "project#org@org")
+	for object, want := range map[string]string{
+		"project:p": "through doc:a#project@project:p: delete doc:a or move it to another project and retry",
+		"group:g":   "through doc:a#banned@group:g#member: if nobody needs to stay banned through that tuple, delete it and retry",
+		"org:o":     `delete project:q or move it to another org in the database that the sync "shop" copies`,
+		"user:eve":  "doc:a#guest@user:eve, which may grant access; only its direct grants were deleted (1 of 2 tuples): delete its row in the database, wait",
+	} {
+		err := w.open().DeleteObject(t.Context(), ann, DeleteObjectRequest{Object: harness.Must(tuple.ParseObject(object))}, nil)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", object, err, want)
 		}
 	}
 }
@@ -125,56 +176,54 @@ func TestDeleteObject_RejectsAnythingButOneObject(t *testing.T) {
 	for object, want := range map[tuple.Object]string{
 		{Type: "doc"}: "INVALID_FIELD", {ID: "a"}: "INVALID_FIELD", {Type: "user", ID: "*"}: "INVALID_FIELD", {Type: "dog", ID: "a"}: "UNKNOWN_TYPE",
 	} {
-		if got := w.deleteObject(DeleteObjectRequest{Object: object}); got != want {
+		if got := w.deleteObject(DeleteObjectRequest{Object: object}); !strings.HasPrefix(got, want) {
 			t.Errorf("%s: got %q, want %s", object, got, want)
 		}
 	}
 }
 
-func TestDeleteObject_KeepsManagedGrantsAndTheirBans(t *testing.T) {
-	w := newWorld(t)
-	w.touch("doc:a#viewer@user:mia", "doc:a#banned@user:mia")
-	w.register()
-	r := DeleteObjectRequest{Object: tuple.Object{Type: "doc", ID: "a"}}
-	for _, want := range []string{"doc:a#banned@user:mia doc:a#viewer@user:mia", "doc:a#viewer@user:mia"} {
-		if got := w.deleteObject(r); got != want {
-			t.Errorf("%+v: got %q kept, want %q", r, got, want)
-		}
-		r.AllowAccessGain = true
-	}
-}
-
-func TestDeleteObject_KeepsTheBansOfOlderModels(t *testing.T) {
+func TestDeleteObject_ConsidersOlderModels(t *testing.T) {
 	s := newStoreWorld(t)
 	w := s.in(s.id)
-	const ban = "doc:a#banned@group:g#member group:g#member@user:mia"
+	const inheritedBan = "doc:a#banned@group:g#member group:g#member@user:mia"
 	harness.Must(s.store(t.Context()).WriteModel(t.Context(), ann, Model{Original: []byte("1"), Schema: bans}))
-	tuples := strings.Fields(ban + " doc:a#viewer@user:* doc:b#viewer@group:g#member")
+	tuples := strings.Fields(inheritedBan + " doc:b#banned@user:mia doc:c#owner@user:mia")
 	harness.Must(w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, tuples...)}))
 	harness.Must(s.store(t.Context()).WriteModel(t.Context(), ann, Model{Original: []byte("2"), Schema: secondModel}))
-	if got := w.deleteObject(DeleteObjectRequest{Object: tuple.Object{Type: "group", ID: "g"}}); got != ban {
-		t.Errorf("got %q kept, want %q", got, ban)
+	if got, want := w.deleteObject(DeleteObjectRequest{Object: tuple.Object{Type: "group", ID: "g"}}), "INHERITED_BAN "+inheritedBan; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if got, want := w.deleteObject(DeleteObjectRequest{Object: mia.Object()}), "doc:b#banned@user:mia"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+
+	// The ban must go once any model lets it grant access.
+	third := "definition user {}\ndefinition doc { relation banned: user\npermission appeal = banned }"
+	harness.Must(s.store(t.Context()).WriteModel(t.Context(), ann, Model{Original: []byte("3"), Schema: third}))
+	if got := w.deleteObject(DeleteObjectRequest{Object: mia.Object()}); got != "" {
+		t.Errorf("got %q, want no tuples left", got)
 	}
 }
 
-func TestDeleteObject_RefusesOnlyAnUnsafeOrder(t *testing.T) {
+// Each group grants one document, and is banned from the other's. If Mia left one group before the other, a deletion
+// that fails between its writes would give her access.
+func TestDeleteObject_LeavesAllGroupsInOneWrite(t *testing.T) {
 	w := newWorld(t)
-	w.schema(suspensions)
-	deleteAtOnce(t, 1)
-	w.touch("project:p#org@org:o", "org:o#suspended@user:eve", "org:o#member@user:eve", "doc:p#project@project:p", "doc:q#project@project:p",
-		"doc:p#editor@user:eve", "doc:c#guest@user:*", "doc:c#banned@user:eve", "doc:c#banned@user:bob",
-		// Each of x and y grants one document and is banned from the other, so g must be emptied before it leaves them.
-		"group:g#member@user:eve", "group:g#member@user:bob", "group:x#member@group:g#member", "group:y#member@group:g#member",
-		"doc:a#guest@group:x#member", "doc:a#banned@group:y#member", "doc:b#guest@group:y#member", "doc:b#banned@group:x#member",
-		// Mia can only leave both at once.
-		"group:x#member@user:mia", "group:y#member@user:mia")
-	for _, c := range []struct {
-		object    string
-		allowGain bool
-		want      string
-	}{{"project:p", false, ""}, {"doc:c", false, ""}, {"group:g", false, ""}, {"user:mia", false, "NOT_ATOMIC"}, {"user:mia", true, ""}} {
-		if got := w.deleteObject(DeleteObjectRequest{Object: harness.Must(tuple.ParseObject(c.object)), AllowAccessGain: c.allowGain}); got != c.want {
-			t.Errorf("%+v: got %q", c, got)
+	w.schema(bans)
+	w.touch("group:g#member@user:mia", "group:h#member@user:mia", "doc:a#viewer@group:g#member", "doc:a#banned@group:h#member",
+		"doc:b#viewer@group:h#member", "doc:b#banned@group:g#member", "doc:a#viewer@user:mia", "doc:b#viewer@user:mia", "doc:a#owner@user:mia")
+	deleteAtOnce(t, 2)
+	start := w.cluster.Store().Revision()
+	if got := w.deleteObject(DeleteObjectRequest{Object: mia.Object()}); got != "" || w.cluster.Store().Revision() < start+3 {
+		t.Errorf("got %q after %d writes, want no tuples left after 3", got, w.cluster.Store().Revision()-start)
+	}
+	for revision := start; revision <= w.cluster.Store().Revision(); revision++ {
+		for _, doc := range []string{"doc:a", "doc:b"} {
+			r := ask(doc, "view", "user:mia")
+			r.Consistency = Consistency{Exactly, w.own.tokenAt(w.incarnation(), revision)}
+			if got := w.decide(r); got != "denied" {
+				t.Errorf("%s at revision %d: got %s, want denied", doc, revision, got)
+			}
 		}
 	}
 }
@@ -197,31 +246,27 @@ func TestDeleteObject_StopsWhenTheSchemaChanges(t *testing.T) {
 	}
 }
 
-func TestRemoval_ReportsTuplesWrittenDuringTheCall(t *testing.T) {
-	for _, isOffboarding := range []bool{false, true} {
+func TestDeleteObject_FailsIfAGrantIsWrittenDuringTheCall(t *testing.T) {
+	for written, want := range map[string]string{
+		"doc:a#guest@user:eve": "PARTLY_DELETED", "group:g#member@user:eve": "PARTLY_DELETED", "doc:a#banned@user:eve": "", "doc:a#guest@user:bob": "",
+	} {
 		w := newWorld(t)
 		w.schema(suspensions)
-		w.touch("doc:a#editor@user:eve", "doc:b#banned@user:eve")
+		w.touch("doc:a#editor@user:eve")
 		tn := defaultTenant(t, w.hooked(func(_ int, propose func() (store.Outcome, error)) (store.Outcome, error) {
-			w.touch("doc:a#guest@user:eve", "doc:a#guest@user:bob")
+			w.touch(written)
 			return propose()
 		}))
-		var got []string
-		use := func(r *Removal) error {
-			for _, kept := range r.Kept {
-				got = append(got, kept.String())
+		err := tn.DeleteObject(t.Context(), ann, DeleteObjectRequest{Object: tuple.Object{Type: "user", ID: "eve"}}, func(r *Removal) error {
+			if isReported := len(r.Kept) == 1 && r.Kept[0].String() == written; isReported != strings.HasSuffix(written, "eve") {
+				t.Errorf("after writing %s: got %v kept", written, r.Kept)
 			}
 			return nil
-		}
-		eve := tuple.Subject{Type: "user", ID: "eve"}
-		if isOffboarding {
-			request := OffboardRequest{Subject: eve, SkipPreview: true}
-			harness.NoError(t, tn.Reviews().Offboard(t.Context(), ann, request, func(o *Offboarding) error { return use(&o.Removal) }))
-		} else {
-			harness.NoError(t, tn.DeleteObject(t.Context(), ann, DeleteObjectRequest{Object: eve.Object()}, use))
-		}
-		if want := []string{"doc:b#banned@user:eve", "doc:a#guest@user:eve"}; !slices.Equal(got, want) {
-			t.Errorf("offboarding=%t: got %v kept, want %v", isOffboarding, got, want)
+		})
+		w.wantReason(err, want)
+		// The concurrent write must not stall the deletion.
+		if got := w.storedAt(0); len(got) != 1 || got[0].String() != written {
+			t.Errorf("got %v, want only %s", got, written)
 		}
 	}
 }
@@ -260,20 +305,21 @@ definition doc {
 		expr(1, "viewer", "viewer", "parent->view", "parent.all(view)"), expr(2, "banned", "parent->view", "parent->team->lead", "parent.all(viewer)"))))
 }
 
-// No write of a deletion gives any subject a relation or permission, in any context and at any later time, unless that was accepted.
-func TestDeleteObject_NobodyGainsOnRandomWorlds(t *testing.T) {
+// The oracle verifies three guarantees, in random contexts and at random times. A deleted subject has no more access than a
+// stranger. No other subject gains access at any write, unless that was accepted. A rejected deletion gives its target nothing.
+func TestDeleteObject_OnRandomWorlds(t *testing.T) {
 	// The shift keeps the random expiries in the future.
 	const shift = int64(100 * 365 * 24 * time.Hour)
 	root := newWorld(t)
 	counts := map[string]int{}
 	oracletest.ForEachSeed(t, 240, func(seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		s := random.Schema(r, random.Kinds{Negation: true, NegativeCycles: seed%4 == 0, Traits: seed%3 == 0, Dense: seed%2 == 0})
-		if seed%5 != 0 {
+		s := random.Schema(r, random.Kinds{Negation: true, NegativeCycles: seed%4 == 0, Traits: seed%3 == 0, Dense: r.IntN(2) == 0})
+		if r.IntN(2) == 0 {
 			s = schemaWithBans(r)
 		}
 		var request WriteRequest
-		for _, tp := range random.Tuples(r, s, 60+r.IntN(140), false) {
+		for _, tp := range random.Tuples(r, s, 10+r.IntN(100), false) {
 			if tp.Expires != 0 {
 				tp.Expires += shift
 			}
@@ -282,52 +328,106 @@ func TestDeleteObject_NobodyGainsOnRandomWorlds(t *testing.T) {
 		if len(request.Updates) == 0 {
 			return
 		}
+		someTuple := func() tuple.Tuple { return request.Updates[r.IntN(len(request.Updates))].Tuple }
 		w := root.newTenant(fmt.Sprint("t", seed), schema.Print(s))
 		harness.Must(w.open().Write(t.Context(), ann, request))
+		if r.IntN(3) == 0 {
+			w.manage(someTuple().Shape().String())
+		}
 		truth := harness.Must(oracle.NewWorld(s, nil))
-		for i := range 3 {
+		for i := range 4 {
 			deleteAtOnce(t, []int{1, 2, 4, store.MaxUpdates}[r.IntN(4)])
-			deletion := DeleteObjectRequest{Object: request.Updates[r.IntN(len(request.Updates))].Tuple.Object, AllowAccessGain: i == 1}
+			deletion := DeleteObjectRequest{Object: someTuple().Object, AllowAccessGain: i == 2}
+			if subject := someTuple().Subject; i%2 == 1 && !subject.IsWildcard() {
+				deletion.Object = subject.Object()
+			}
+			target := tuple.Subject{Type: deletion.Object.Type, ID: deletion.Object.ID}
 			start := w.cluster.Store().Revision()
-			switch outcome := w.deleteObject(deletion); {
+			outcome, _, _ := strings.Cut(w.deleteObject(deletion), " ")
+			fail := func(problem string) {
+				t.Fatalf("seed %d: %+v ends with %q: %s\n%s\n%v", seed, deletion, outcome, problem, schema.Print(s), w.storedAt(start))
+			}
+			isRejected := outcome == "INHERITED_BAN" || outcome == "MANAGED_RELATION"
+			switch {
+			case isRejected:
+				counts[outcome]++
 			case outcome == "":
 				counts["complete"]++
-			case outcome == "NOT_ATOMIC" && !deletion.AllowAccessGain:
-				counts["refused"]++
-			case strings.Contains(outcome, "#") && !deletion.AllowAccessGain:
+			case strings.Contains(outcome, "#"):
 				counts["kept"]++
 			default:
-				t.Fatalf("seed %d: %+v: got %s", seed, deletion, outcome)
+				fail("the error is unexpected")
 			}
-			for _, user := range append(random.Objects("user"), random.Subject(r, s).Object()) {
-				subject := tuple.Subject{Type: user.Type, ID: user.ID}
-				q := &graph.Question{Subjects: []tuple.Subject{subject}, Now: random.Time(r) + shift, Context: random.Context(r, s)}
-				if gain := w.findGain(truth, q, start); gain != "" && deletion.AllowAccessGain {
-					counts["accepted gain"]++
+			if w.cluster.Store().Revision() > start+1 {
+				counts["several writes"]++
+			}
+			question := func(subject tuple.Subject) *graph.Question {
+				return &graph.Question{Subjects: []tuple.Subject{subject}, Now: random.Time(r) + shift, Context: random.Context(r, s)}
+			}
+
+			problem := ""
+			if isRejected {
+				problem = w.findGain(truth, question(target), start, tuple.Object{})
+			} else {
+				problem = w.findExcess(truth, question(target))
+			}
+			if problem != "" {
+				fail("the target has " + problem)
+			}
+			for _, other := range append(random.Objects("user"), random.Subject(r, s).Object()) {
+				if other == deletion.Object {
+					continue
+				}
+				gain := w.findGain(truth, question(tuple.Subject{Type: other.Type, ID: other.ID}), start, deletion.Object)
+				if gain != "" && (isRejected || !deletion.AllowAccessGain) {
+					fail(other.String() + " gains " + gain)
 				} else if gain != "" {
-					t.Fatalf("seed %d: deleting %s gives %s %s\n%s\n%v", seed, deletion.Object, subject, gain, schema.Print(s), w.storedAt(start))
+					counts["accepted gain"]++
 				}
 			}
 		}
 	})
 	t.Log(counts)
-	for _, outcome := range []string{"complete", "kept", "refused", "accepted gain"} {
+	for _, outcome := range []string{"complete", "kept", "INHERITED_BAN", "MANAGED_RELATION", "several writes", "accepted gain"} {
 		if want := oracletest.MinCases(3); counts[outcome] < want {
 			t.Errorf("got the outcome %q %d times, want at least %d", outcome, counts[outcome], want)
 		}
 	}
 }
 
+func isGain(was, is oracle.Value) bool {
+	return is != oracle.Failed && oracletest.Rank[is] > oracletest.Rank[was]
+}
+
 // findGain describes an access that the oracle finds at a revision after start, but not at start. It returns "" if there is none.
-func (w *world) findGain(truth *oracle.World, q *graph.Question, start uint64) string {
+// It ignores access to the object target, except at the newest revision.
+func (w *world) findGain(truth *oracle.World, q *graph.Question, start uint64, target tuple.Object) string {
 	truth.Tuples = w.storedAt(start)
-	before := oracle.Solve(truth, q)
-	for revision := start + 1; revision <= w.cluster.Store().Revision(); revision++ {
+	before, end := oracle.Solve(truth, q), w.cluster.Store().Revision()
+	for revision := start + 1; revision <= end; revision++ {
 		truth.Tuples = w.storedAt(revision)
 		for atom, bounds := range oracle.Solve(truth, q) {
-			if was, is := before[atom].Value(), bounds.Value(); is != oracle.Failed && oracletest.Rank[is] > oracletest.Rank[was] {
+			if was, is := before[atom].Value(), bounds.Value(); isGain(was, is) && (atom.Object != target || revision == end) {
 				return fmt.Sprintf("%v (%v instead of %v) at write %d", atom, is, was, revision-start)
 			}
+		}
+	}
+	return ""
+}
+
+// findExcess describes an access to another object that the subject of q has, and a stranger lacks. It returns "" if there is none.
+// It ignores what the subject's bans confer, such as the permission "blocked" in "view = viewer - blocked".
+func (w *world) findExcess(truth *oracle.World, q *graph.Question) string {
+	subject, dependencies := q.Subjects[0], schema.NewDependencies(truth.Schema)
+	truth.Tuples = slices.DeleteFunc(w.storedAt(0), func(t tuple.Tuple) bool {
+		return names(t, subject.Object()) && dependencies.Polarity(t.Object.Type, t.Relation) == schema.Denies
+	})
+	asStranger := *q
+	asStranger.Subjects = []tuple.Subject{{Type: subject.Type, ID: "stranger"}}
+	stranger := oracle.Solve(truth, &asStranger)
+	for atom, bounds := range oracle.Solve(truth, q) {
+		if was, is := stranger[atom].Value(), bounds.Value(); isGain(was, is) && atom.Object != subject.Object() {
+			return fmt.Sprintf("%v (%v, but %v for a stranger)", atom, is, was)
 		}
 	}
 	return ""

@@ -1,7 +1,6 @@
 package authz
 
 import (
-	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -9,9 +8,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/graph/review"
-	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -29,9 +26,9 @@ type OffboardRequest struct {
 	SkipPreview bool
 }
 
-// An Offboarding describes the deletion of a subject's tuples. It is valid only during the call that it is passed to.
+// An Offboarding is a Removal with a report for administrators. It is valid only during the call that it is passed to.
 type Offboarding struct {
-	Removal
+	*Removal
 	// Plan identifies the schema and the deleted tuples.
 	Plan string
 	// Orphans lists the permissions that lose their last holder. HasMoreOrphans is set if the search was cut short.
@@ -39,31 +36,30 @@ type Offboarding struct {
 	HasMoreOrphans bool
 	// Remaining is the subject's access without the deleted tuples. After Offboard, its token is that of a view without them.
 	Remaining *Review
+	// KeepsAccess reports that the kept tuples may give the subject access that a subject without tuples lacks.
+	KeepsAccess bool
 
 	// These leases account for the memory of Orphans and Remaining.
 	orphanLease, reviewLease graph.Lease
 }
 
-// PreviewOffboarding calls use with what Offboard would do at the latest view, and returns the error of use.
-// A subject that appears in no tuple is not an error, so that an offboarding can be repeated. Remaining.Unknown is then set.
+// PreviewOffboarding calls use with what Offboard would do at the latest view, and returns the error of use. A rejection is
+// part of the preview. A subject that appears in no tuple is not an error, so that an offboarding can be repeated.
+// Remaining.Unknown is then set.
 func (s Reviews) PreviewOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
-	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding) error {
-		if err := s.findEffects(ctx, r, o, ev, ev); err != nil {
+	return s.planOffboarding(ctx, r, func(o *Offboarding) error {
+		if err := o.findEffects(ctx, r.Subject, o.ev); err != nil {
 			return err
 		}
-		o.Remaining.Unknown = ev.findUnknown(ctx, r.Subject)
+		o.Remaining.Unknown = o.ev.findUnknown(ctx, r.Subject)
 		return use(o)
 	})
 }
 
-// Offboard deletes the tuples whose subject is exactly r.Subject, even expired ones, calls use with the result, and returns the error
-// of use. It keeps managed tuples, bans, and the tuples whose deletion may give access under any model of the tenant.
-//
-// It plans again at the latest view, and deletes nothing unless the plan is still r.Plan. More than 10,000 tuples take
-// several writes. If Offboard fails between them, nobody has gained access, and a new preview shows what is left.
+// Offboard deletes r.Subject as Tenant.DeleteObject does, calls use with the result, and returns the error of use.
+// It plans again at the latest view, and deletes nothing unless the plan is still r.Plan.
 func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use func(*Offboarding) error) error {
-	tn := s.tenant
-	return s.planOffboarding(ctx, r, func(ev *Evaluator, o *Offboarding) error {
+	return s.planOffboarding(ctx, r, func(o *Offboarding) error {
 		if !r.SkipPreview && o.Plan != r.Plan {
 			return &Error{Reason: apierr.PreconditionFailed, Field: "plan", Value: r.Plan, Metadata: map[string]string{"deleted": "0"},
 				Message: "the schema or the tuples to delete have changed since the preview", Fix: "preview the offboarding again"}
@@ -72,26 +68,26 @@ func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use
 		if !r.SkipPreview {
 			previewed = []Precondition{{Kind: UpdatesUnchanged, Since: o.Start}}
 		}
-		if err := o.apply(ctx, tn, ev, by, previewed...); err != nil {
+		if err := o.apply(ctx, by, previewed...); err != nil {
 			return err
 		}
-		changed, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: o.Token})
+		o.ev.task.release()
+		after, err := s.tenant.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: o.Token})
 		if err != nil {
 			return err
 		}
-		changed.task = ev.task
-		if err := s.findEffects(ctx, r, o, ev, &changed); err != nil {
+		after.task = o.ev.task
+		if err := o.findEffects(ctx, r.Subject, &after); err != nil {
 			return err
 		}
 		return use(o)
 	})
 }
 
-// findEffects sets o.Orphans and o.Remaining. before has the view of the plan. after has a view without the deleted
-// tuples, or is before itself for a preview.
-func (s Reviews) findEffects(ctx context.Context, r OffboardRequest, o *Offboarding, before, after *Evaluator) error {
-	request := ReviewRequest{Target: r.Subject, AsSubject: true}
-	q := review.Question{Scope: review.OfSubject, Target: r.Subject, Permissions: reviewedPermissions(before.graph, "", "")}
+// findEffects fills the report of o. after has a view without the deleted tuples, or is o.ev for a preview.
+func (o *Offboarding) findEffects(ctx context.Context, subject tuple.Subject, after *Evaluator) error {
+	before := o.ev
+	q := review.Question{Scope: review.OfSubject, Target: subject, Permissions: reviewedPermissions(before.graph, "", "")}
 	for _, t := range o.Deleted {
 		if err := before.task.yield(ctx); err != nil {
 			return err
@@ -105,93 +101,60 @@ func (s Reviews) findEffects(ctx context.Context, r OffboardRequest, o *Offboard
 	if err != nil {
 		return questionErrorFor(ctx, err)
 	}
-	o.Orphans, o.HasMoreOrphans = orphans, !isComplete
+	// The permissions on the deleted subject itself need no new holder.
+	o.Orphans = slices.DeleteFunc(orphans, func(orphan review.Orphan) bool { return orphan.Object == o.target })
+	o.HasMoreOrphans = !isComplete
 	if after != before {
 		q.Overrides = nil
 	}
-	o.Remaining, err = after.review(ctx, s.tenant, request, q, o.reviewLease)
+	o.Remaining, err = after.review(ctx, o.tenant, ReviewRequest{Target: subject, AsSubject: true}, q, o.reviewLease)
 	if err != nil {
 		return err
 	}
-	// A userset always contains itself, and has what follows from that without a tuple. No deletion can change that.
-	hasTuples := func(p review.Path) bool { return len(p.Tuples) > 0 }
-	o.Remaining.Rows = slices.DeleteFunc(o.Remaining.Rows, func(row review.Row) bool {
-		isOwn := r.Subject.Relation != "" && row.Object == r.Subject.Object()
-		needsNoTuple := len(row.Paths) > 0 && !slices.ContainsFunc(row.Paths, hasTuples)
-		return isOwn && (row.Permission == r.Subject.Relation || needsNoTuple)
-	})
+	// A subject without kept tuples is a stranger, even if its review is incomplete.
+	o.KeepsAccess = len(o.Kept) > 0 && (o.Remaining.Incomplete != "" || slices.ContainsFunc(o.Remaining.Rows, exceedsStranger))
 	return nil
 }
 
-// planOffboarding plans an offboarding at the latest view. It calls use with that view and the plan.
-func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use func(*Evaluator, *Offboarding) error) error {
-	if r.Subject.IsWildcard() {
-		return &Error{Reason: apierr.InvalidField, Field: "subject.id", Value: r.Subject.ID, Message: "a wildcard is not one subject", Fix: "name one subject"}
-	}
-	tn := s.tenant
-	ev, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Latest})
-	if err != nil {
-		return err
-	}
-	ev.task = &task{scheduler: tn.service.scheduler}
-	defer ev.task.release()
-	o := &Offboarding{Removal: Removal{Start: ev.Token, Token: ev.Token}, orphanLease: ev.task.Lease(ctx), reviewLease: ev.task.Lease(ctx)}
-	planLease := ev.task.Lease(ctx)
-	defer planLease.Release()
-	defer o.orphanLease.Release()
-	defer o.reviewLease.Release()
-	if err := ev.validateTarget("subject", r.Subject); err != nil {
-		return err
-	}
-	filter := tuple.Filter{SubjectType: r.Subject.Type, SubjectID: r.Subject.ID, SubjectRelation: cmp.Or(r.Subject.Relation, tuple.Plain)}
-	tuples, err := o.collect(ctx, &ev, planLease, "subject", filter)
-	if err != nil {
-		return err
-	}
-	risks, err := ev.risksOf(ctx, tn, tuples, impact.RaiseRisks)
-	if err != nil {
-		return err
-	}
-	_, schemaRevision, _ := ev.view.Record(store.SchemaRecord)
-	d := newDigest("offboarding")
-	d.add(r.Subject.String(), fmt.Sprint(ev.view.Incarnation(), schemaRevision))
-	err = pace.Run(ev.task.pauser(ctx), func(pacer *pace.Pacer) error {
-		o.divide(pacer, tuples, risks)
-		for _, t := range o.Deleted {
-			pacer.Step(1 + t.Size()/256)
-			d.add(t.String())
-		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	sum := d.sum()
-	o.Plan = hex.EncodeToString(sum[:])
-	return use(&ev, o)
+// exceedsStranger reports whether a row may be access that a subject without tuples lacks. Such a subject has
+// access through wildcards, and through "self", whose path has no tuples.
+func exceedsStranger(row review.Row) bool {
+	isPublic := func(p review.Path) bool { return p.Kind == review.KindWildcard || len(p.Tuples) == 0 }
+	return row.Outcome != graph.OutcomeDenied && !slices.ContainsFunc(row.Paths, isPublic)
 }
 
-// divide adds each tuple to o.Deleted or o.Kept, and fills o.batches. The tuples with impact.RiskOrder are deleted by the last
-// write, or are kept if they do not fit into one.
-func (o *Offboarding) divide(pacer *pace.Pacer, tuples []tuple.Tuple, risks []impact.Risk) {
-	var last []tuple.Tuple
-	for i, t := range tuples {
-		pacer.Step(1)
-		switch risks[i] {
-		case impact.RiskNone:
-			o.Deleted = append(o.Deleted, t)
-		case impact.RiskOrder:
-			last = append(last, t)
-		default:
-			o.Kept = append(o.Kept, KeptTuple{t, keptTexts[risks[i]]})
-		}
+// planOffboarding plans an offboarding at the latest view. It calls use with the plan, and returns the error of use.
+func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
+	if err := r.Subject.Validate("subject"); err != nil {
+		return tupleError(err)
 	}
-	if lastWriteLen(last) == len(last) {
-		o.Deleted = append(o.Deleted, last...)
-	} else {
-		for _, t := range last {
-			o.Kept = append(o.Kept, KeptTuple{t, keptTexts[impact.RiskUnknown]})
-		}
+	switch {
+	case r.Subject.IsWildcard():
+		return &Error{Reason: apierr.InvalidField, Field: "subject.id", Value: r.Subject.ID, Message: "a wildcard is not one subject", Fix: "name one subject"}
+	case r.Subject.Relation != "":
+		return &Error{Reason: apierr.InvalidField, Field: "subject.relation", Value: r.Subject.Relation, Message: "a userset is not one subject",
+			Fix: "omit the relation to delete the whole object, or delete the userset's tuples by filter"}
 	}
-	o.split(pacer)
+	return s.tenant.planRemoval(ctx, "subject", r.Subject.Object(), false, func(removal *Removal) error {
+		ev := removal.ev
+		o := &Offboarding{Removal: removal, orphanLease: ev.task.Lease(ctx), reviewLease: ev.task.Lease(ctx)}
+		defer o.orphanLease.Release()
+		defer o.reviewLease.Release()
+		// The report uses the newest model, so that model must have the type.
+		if err := ev.validateTarget("subject", r.Subject); err != nil {
+			return err
+		}
+		_, schemaRevision, _ := ev.view.Record(store.SchemaRecord)
+		d := newDigest("offboarding")
+		d.add(r.Subject.String(), fmt.Sprint(ev.view.Incarnation(), schemaRevision))
+		for _, t := range o.Deleted {
+			if err := ev.task.yield(ctx); err != nil {
+				return err
+			}
+			d.add(t.String())
+		}
+		sum := d.sum()
+		o.Plan = hex.EncodeToString(sum[:])
+		return use(o)
+	})
 }

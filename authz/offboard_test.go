@@ -11,7 +11,10 @@ import (
 
 const bans = `use expiration
 caveat near(distance int) { distance < 5 }
-definition user {}
+definition user {
+	relation deputy: user
+	permission represent = deputy
+}
 definition group { relation member: user | group#member }
 definition doc {
 	relation owner: user
@@ -39,7 +42,14 @@ func offboardingText(o *Offboarding) string {
 	for _, orphan := range o.Orphans {
 		orphans = append(orphans, orphan.Object.String()+marks[orphan.IsOnlySubtracted])
 	}
-	return fmt.Sprint("deleted ", deleted, " kept ", kept, " orphans ", orphans, " remaining ", remaining)
+	text := fmt.Sprint("deleted ", deleted, " kept ", kept, " orphans ", orphans, " remaining ", remaining)
+	if o.KeepsAccess {
+		text += " keeps access"
+	}
+	if o.Rejection != nil {
+		text += " " + string(o.Rejection.Reason)
+	}
+	return text
 }
 
 // preview returns the request that confirms the preview of r, and the text of that preview.
@@ -70,47 +80,33 @@ func (w *world) wantOffboarding(r OffboardRequest, want string) {
 	}
 }
 
-func TestOffboard_GivesNobodyAccess(t *testing.T) {
-	w := newWorld(t)
-	const bannedGroup = "group:g#member@user:mia doc:a#banned@group:g#member "
-	const keptGroup, deletedGroup = "deleted [] kept [group:g] orphans [] remaining [group:g]", "deleted [group:g] kept [] orphans [group:g] remaining []"
-	until := func(year int) string { return fmt.Sprintf("[expiration:%d-01-01T00:00:00Z] ", year) }
-	for i, c := range []struct{ subject, tuples, want string }{
-		{"user:mia", "doc:a#owner@user:mia doc:b#owner@user:mia doc:b#owner@user:bob doc:c#banned@user:mia doc:d#viewer@user:*",
-			"deleted [doc:a doc:b] kept [doc:c] orphans [doc:a] remaining [doc:d]"},
-		{"user:mia", bannedGroup, deletedGroup},
-		{"user:mia", bannedGroup + "doc:a#viewer@user:mia", "deleted [doc:a group:g] kept [] orphans [group:g] remaining []"},
-		{"user:mia", bannedGroup + "doc:a#viewer@user:*", keptGroup},
-		{"user:mia", bannedGroup + "doc:a#viewer@user:*[near]", keptGroup},
-		// Access would begin when the direct ban ends, and end with the wildcard.
-		{"user:mia", bannedGroup + "doc:a#banned@user:mia" + until(2100) + "doc:a#viewer@user:*" + until(2101),
-			"deleted [] kept [doc:a group:g] orphans [] remaining [group:g]"},
-		{"user:mia", bannedGroup + "doc:a#banned@user:mia" + until(2101) + "doc:a#viewer@user:*" + until(2100),
-			"deleted [group:g] kept [doc:a] orphans [group:g] remaining []"},
-		// Keeping g keeps access to doc:b, from which h is banned.
-		{"user:mia", bannedGroup + "doc:a#viewer@user:* doc:b#viewer@group:g#member doc:b#banned@group:h#member group:h#member@user:mia",
-			"deleted [] kept [group:g group:h] orphans [] remaining [group:g group:h]"},
-		// The tuple bans the members of x.
-		{"group:x#member", "group:g#member@group:x#member doc:a#banned@group:g#member doc:b#viewer@group:x#member group:x#member@user:bob doc:a#owner@user:bob",
-			"deleted [doc:b] kept [group:g] orphans [doc:b] remaining [group:g]"},
+func TestOffboard_ReportsTheEffects(t *testing.T) {
+	root := newWorld(t)
+	for i, c := range []struct{ tuples, want string }{
+		{"doc:a#owner@user:mia doc:b#owner@user:mia doc:b#owner@user:bob doc:c#banned@user:mia doc:d#viewer@user:* doc:e#viewer@user:*[near]",
+			"deleted [doc:a doc:b] kept [doc:c] orphans [doc:a] remaining [doc:d doc:e]"},
+		// Mia regains the public access that the ban of her group has blocked.
+		{"group:g#member@user:mia doc:a#banned@group:g#member doc:a#viewer@user:*", "deleted [group:g] kept [] orphans [group:g] remaining [doc:a]"},
+		{"user:mia#deputy@user:bob user:bob#deputy@user:mia", "deleted [user:bob user:mia] kept [] orphans [user:bob] remaining []"},
 	} {
-		tenant := fmt.Sprint("t", i)
-		if _, err := w.CreateTenant(t.Context(), ann, tenant); err != nil {
-			t.Fatal(err)
-		}
-		if _, _, err := w.in(tenant).open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: bans}); err != nil {
-			t.Fatal(err)
-		}
-		harness.Must(w.in(tenant).open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, strings.Fields(c.tuples)...)}))
-		w.in(tenant).wantOffboarding(OffboardRequest{Subject: harness.Must(tuple.ParseSubject(c.subject))}, c.want)
+		w := root.newTenant(fmt.Sprint("t", i), bans)
+		harness.Must(w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, strings.Fields(c.tuples)...)}))
+		w.wantOffboarding(OffboardRequest{Subject: mia}, c.want)
 	}
 }
 
-func TestOffboard_KeepsManagedTuples(t *testing.T) {
+func TestOffboard_PreviewsARejection(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:mia", "group:g#member@user:mia")
 	w.register()
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [group:g] kept [doc:a] orphans [group:g] remaining [doc:a]")
+	r, got := w.preview(OffboardRequest{Subject: mia})
+	if want := "deleted [group:g] kept [doc:a] orphans [group:g] remaining [doc:a] keeps access MANAGED_RELATION"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	w.wantReason(w.open().Reviews().Offboard(t.Context(), ann, r, nil), "MANAGED_RELATION")
+	if got := w.storedAt(0); len(got) != 1 || got[0].Relation != "viewer" {
+		t.Errorf("got %v, want only the managed tuple", got)
+	}
 }
 
 func TestOffboard_KeepsTheBansOfOlderModels(t *testing.T) {
@@ -119,7 +115,7 @@ func TestOffboard_KeepsTheBansOfOlderModels(t *testing.T) {
 	tuples := updates(t, Touch, "doc:a#viewer@user:*", "doc:a#banned@group:g#member", "group:g#member@user:mia", "doc:b#banned@user:mia", "doc:c#owner@user:mia")
 	harness.Must(w.in(w.id).open().Write(t.Context(), ann, WriteRequest{Updates: tuples}))
 	harness.Must(w.store(t.Context()).WriteModel(t.Context(), ann, Model{Original: []byte("2"), Schema: secondModel}))
-	w.in(w.id).wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:c] kept [doc:b group:g] orphans [] remaining []")
+	w.in(w.id).wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:c group:g] kept [doc:b] orphans [] remaining []")
 }
 
 func TestOffboard_RefusesAnOutdatedPreview(t *testing.T) {
@@ -128,7 +124,7 @@ func TestOffboard_RefusesAnOutdatedPreview(t *testing.T) {
 	w.touch("group:g#member@user:mia", "doc:a#banned@group:g#member", "doc:b#viewer@user:mia")
 	for _, change := range []func(){
 		func() { w.touch("doc:c#owner@user:mia") },
-		func() { w.touch("doc:a#viewer@user:*") },
+		func() { w.touch("user:mia#deputy@user:bob") },
 		func() { w.schema(bans + "\ndefinition other {}") },
 	} {
 		r, _ := w.preview(OffboardRequest{Subject: mia})
@@ -157,17 +153,6 @@ func TestOffboard_CanBeRepeatedWithAWarning(t *testing.T) {
 	}
 }
 
-func TestOffboard_AUsersetKeepsNoAccessByContainingItself(t *testing.T) {
-	w := newWorld(t)
-	w.schema(`definition user {}
-definition team {
-	relation member: user | team#member
-	permission view = member
-}`)
-	w.touch("team:a#member@team:b#member")
-	w.wantOffboarding(OffboardRequest{Subject: tuple.Subject{Type: "team", ID: "b", Relation: "member"}}, "deleted [team:a] kept [] orphans [] remaining []")
-}
-
 func TestOffboard_MarksWhatIsOnlySubtracted(t *testing.T) {
 	w := newWorld(t)
 	w.schema(`definition user {}
@@ -192,34 +177,7 @@ definition forum {
 }`)
 	w.touch("org:o#banned@user:mia", "doc:a#org@org:o", "doc:b#banned@user:mia")
 	const marked = "org:o(subtracted) doc:a(subtracted) doc:b(subtracted)"
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [doc:b org:o] orphans [] remaining ["+marked+"]")
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [doc:b org:o] orphans [] remaining ["+marked+"] keeps access")
 	w.touch("club:c#member@user:mia", "forum:f#moderator@user:*", "forum:g#tester@user:*")
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [club:c doc:b org:o] orphans [] remaining ["+marked+" club:c(subtracted) forum:f forum:g]")
-}
-
-// Each group grants one document, and is banned from the other's. Neither membership may be deleted before the other.
-func TestOffboard_InSeveralWritesGivesNoAccessBetweenThem(t *testing.T) {
-	w := newWorld(t)
-	w.schema(bans)
-	w.touch("group:g#member@user:mia", "group:h#member@user:mia", "doc:a#viewer@group:g#member", "doc:a#banned@group:h#member",
-		"doc:b#viewer@group:h#member", "doc:b#banned@group:g#member", "doc:a#viewer@user:mia", "doc:b#viewer@user:mia", "group:z#member@user:mia")
-	deleteAtOnce(t, 1)
-	if _, got := w.preview(OffboardRequest{Subject: mia}); !strings.Contains(got, "kept [group:g group:h]") {
-		t.Errorf("with one tuple in a write: got %q, want both groups kept", got)
-	}
-	deleteAtOnce(t, 2)
-	start := w.cluster.Store().Revision()
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [doc:a doc:b group:z group:g group:h] kept [] orphans [group:g group:h group:z] remaining []")
-	if got := w.cluster.Store().Revision() - start; got < 3 {
-		t.Errorf("got %d writes, want 3", got)
-	}
-	for revision := start; revision <= w.cluster.Store().Revision(); revision++ {
-		for _, doc := range []string{"doc:a", "doc:b"} {
-			r := ask(doc, "view", "user:mia")
-			r.Consistency = Consistency{Exactly, w.own.tokenAt(w.incarnation(), revision)}
-			if got := w.decide(r); got != "denied" {
-				t.Errorf("%s at revision %d: got %s, want denied", doc, revision, got)
-			}
-		}
-	}
+	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [club:c doc:b org:o] orphans [] remaining ["+marked+" club:c(subtracted) forum:f forum:g] keeps access")
 }

@@ -4,39 +4,47 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/internal/system/pace"
 	"github.com/pemba-authz/pemba/proto/apierr"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 const (
-	// maxRemovedTuples limits the tuples of a subject that is offboarded, or of an object that is deleted.
+	// maxRemovedTuples limits the tuples of an object that is deleted.
 	maxRemovedTuples = 250_000
-	// maxRiskReads limits one search for the deletions that give access, and maxPlanTime all of them together.
-	maxRiskReads = 20_000_000
-	maxPlanTime  = 30 * time.Second
 	// removedTupleBytes estimates the memory for one tuple of a plan, without its IDs and context.
 	removedTupleBytes = 1024
 )
 
-// A Removal describes the deletion of the tuples of a subject or an object. It is valid only during the call that it is passed to.
+// A Removal is the deletion of one object, its target. It is valid only during the call that it is passed to.
+//
+// Only the schema and the target's own tuples decide what a removal does. It deletes the tuples on both sides of the
+// target, except for direct bans of the target and managed bans. It is rejected if another object could inherit a ban
+// or an .all() condition through the target, or if a sync manages a tuple that may grant access. A rejected removal
+// deletes only the target's plain grants, which cannot give anybody access, and then fails.
 type Removal struct {
 	// Start and Token are the tokens of the views before and after the deletion. They are equal if nothing was written.
 	Start, Token string
 	// Deleted is in the order of deletion.
 	Deleted []tuple.Tuple
 	Kept    []KeptTuple
+	// Rejection is the error with which the removal ends, or nil if the rules allow it.
+	Rejection *Error
 
-	// filters selects the tuples of the subject or object.
-	filters []tuple.Filter
+	tenant *Tenant
+	// ev has the view of the plan.
+	ev              *Evaluator
+	target          tuple.Object
+	allowAccessGain bool
+	// lease covers the tuples that scan has returned, and leased is its size in bytes.
+	lease  graph.Lease
+	leased int64
 	// batches divides Deleted into writes.
 	batches [][]tuple.Tuple
 }
@@ -48,92 +56,197 @@ type KeptTuple struct {
 	Why string
 }
 
-var keptTexts = map[impact.Risk]string{
-	impact.RiskBan:     "the schema only subtracts its relation",
-	impact.RiskGain:    "deleting it may lift a ban and give access",
-	impact.RiskUnknown: "there are too many tuples to tell whether deleting it gives access",
+// A tupleUse says how a tenant uses the tuples of one shape. In an OpenFGA store, it covers all models that allow the shape.
+type tupleUse struct {
+	polarity schema.Polarity
+	// isLink reports that an arrow follows the tuples.
+	isLink bool
+	// sync is the name of the sync that manages the tuples, or "".
+	sync string
 }
 
-// collect returns the tuples that match any of the filters and that no sync manages, sorted by key. It adds the managed ones to
-// r.Kept. It includes expired tuples, which a reset of the time revives. field is "subject" or "object", for errors.
-func (r *Removal) collect(ctx context.Context, ev *Evaluator, lease graph.Lease, field string, filters ...tuple.Filter) ([]tuple.Tuple, error) {
-	r.filters = filters
-	var tuples []tuple.Tuple
+// planRemoval plans the removal of target at the latest view. It calls use with the plan, and returns the error of use.
+// field is the name of the target in the request, for errors.
+func (tn *Tenant) planRemoval(ctx context.Context, field string, target tuple.Object, allowAccessGain bool, use func(*Removal) error) error {
+	ev, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Latest})
+	if err != nil {
+		return err
+	}
+	ev.task = &task{scheduler: tn.service.scheduler}
+	defer ev.task.release()
+	r := &Removal{
+		Start: ev.Token, Token: ev.Token, tenant: tn, ev: &ev,
+		target: target, allowAccessGain: allowAccessGain, lease: ev.task.Lease(ctx),
+	}
+	defer r.lease.Release()
+	tuples, uses, err := r.scan(ctx, ev.view)
+	if err != nil {
+		return err
+	}
+	if len(tuples) == 0 {
+		// Only now is an unknown type an error, because a store may have tuples of a type that its newest model lacks.
+		if err := ev.validateTarget(field, tuple.Subject{Type: target.Type, ID: target.ID}); err != nil {
+			return err
+		}
+	}
+	err = pace.Run(ev.task.pauser(ctx), func(pacer *pace.Pacer) error {
+		r.plan(pacer, tuples, uses)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return use(r)
+}
+
+// scan returns the tuples on both sides of the target in v, and the uses of their shapes. It includes expired tuples,
+// which a reset of the time revives.
+func (r *Removal) scan(ctx context.Context, v store.View) ([]tuple.Tuple, map[tuple.Shape]tupleUse, error) {
+	var tuples, examples []tuple.Tuple
 	var stopErr error
-	size, managed := 0, managersOf(ev.view)
-	pause := ev.task.pauser(ctx)
-	for i, filter := range filters {
-		err := ev.view.Scan(filter, nil, pause, func(t tuple.Tuple) bool {
-			if slices.ContainsFunc(filters[:i], func(earlier tuple.Filter) bool { return earlier.Matches(t) }) {
+	uses := map[tuple.Shape]tupleUse{}
+	pause := r.ev.task.pauser(ctx)
+	for _, filter := range []tuple.Filter{{Type: r.target.Type, ID: r.target.ID}, {SubjectType: r.target.Type, SubjectID: r.target.ID}} {
+		err := v.Scan(filter, nil, pause, func(t tuple.Tuple) bool {
+			if filter.Type == "" && t.Object == r.target {
+				// The first scan has found this tuple.
 				return true
 			}
-			if _, sync := managed.of(&Update{Op: Delete, Tuple: t}); sync != "" {
-				r.Kept = append(r.Kept, KeptTuple{t, fmt.Sprintf("the sync %q manages it, so remove it from the database", sync)})
-			} else {
-				tuples = append(tuples, t)
+			tuples = append(tuples, t)
+			if _, isKnown := uses[t.Shape()]; !isKnown {
+				_, sync := managersOf(v).of(&Update{Op: Delete, Tuple: t})
+				uses[t.Shape()] = tupleUse{sync: sync}
+				examples = append(examples, t)
 			}
-			size += removedTupleBytes + 2*t.Size()
-			stopErr = cmp.Or(lease.Raise(int64(size)), pause())
-			if len(tuples)+len(r.Kept) > maxRemovedTuples {
-				stopErr = &Error{Reason: apierr.TooMany, Field: field,
-					Message: fmt.Sprintf("the %s has more than %d tuples", field, maxRemovedTuples), Fix: "first delete its largest relations by filter"}
+			r.leased += int64(removedTupleBytes + 2*t.Size())
+			stopErr = cmp.Or(r.lease.Raise(r.leased), pause())
+			if len(tuples) > maxRemovedTuples {
+				stopErr = &Error{Reason: apierr.TooMany, Message: fmt.Sprintf("%s has more than %d tuples", truncate(r.target.String()), maxRemovedTuples),
+					Fix: "first delete the objects that belong to it, and delete its largest relations that only grant access by filter"}
 			}
 			return stopErr == nil
 		})
 		if err := cmp.Or(err, stopErr); err != nil {
-			return nil, contextError(err)
+			return nil, nil, contextError(err)
 		}
 	}
-	// The order of a scan may differ between nodes, but the plan must not.
-	err := pace.Run(pause, func(pacer *pace.Pacer) error {
-		slices.SortFunc(tuples, func(a, b tuple.Tuple) int {
-			pacer.Step(1)
-			return cmp.Or(strings.Compare(a.Object.Type, b.Object.Type), strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Relation, b.Relation),
-				strings.Compare(a.Subject.Type, b.Subject.Type), strings.Compare(a.Subject.ID, b.Subject.ID), strings.Compare(a.Subject.Relation, b.Subject.Relation))
-		})
-		return nil
-	})
-	return tuples, err
+	return tuples, uses, r.addSchemaUses(ctx, examples, uses)
 }
 
-// A riskSearch has the contract of impact.RaiseRisks.
-type riskSearch func(ctx context.Context, v store.View, q *impact.Question, tuples []tuple.Tuple, risks []impact.Risk) (isStable bool, err error)
+// addSchemaUses adds to uses what the tenant's schema, or each of its models, does with the shapes of the examples.
+func (r *Removal) addSchemaUses(ctx context.Context, examples []tuple.Tuple, uses map[tuple.Shape]tupleUse) error {
+	// A holder of a slot must not wait for a schema to be compiled.
+	r.ev.task.release()
+	if err := prepareDependencies(ctx, r.tenant.service.scheduler, r.ev.graph); err != nil {
+		return err
+	}
+	// add accepts no tuple, so that the search visits every model.
+	add := func(g *graph.Graph, t tuple.Tuple) bool {
+		if g.HasShape(t.Key()) {
+			use := uses[t.Shape()]
+			use.polarity |= g.Dependencies().Polarity(t.Object.Type, t.Relation)
+			use.isLink = use.isLink || g.Dependencies().IsLink(t.Object.Type, t.Relation)
+			uses[t.Shape()] = use
+		}
+		return false
+	}
+	search := olderSearch{tenant: *r.tenant, refused: examples}
+	if err := search.try(ctx, r.ev.graph, add); err != nil {
+		return err
+	}
+	if err := search.tryOlderModels(ctx, r.ev.view, add); err != nil {
+		return err
+	}
+	for shape, use := range uses {
+		// A store may have tuples that no model allows. They have no effect, and are deleted like grants.
+		use.polarity = cmp.Or(use.polarity, schema.Grants)
+		uses[shape] = use
+	}
+	return nil
+}
 
-// risksOf returns the risk of deleting each of the tuples, which is the highest under any model of the tenant.
-func (ev *Evaluator) risksOf(ctx context.Context, tn *Tenant, tuples []tuple.Tuple, raise riskSearch) ([]impact.Risk, error) {
-	ctx, cancel := context.WithTimeout(ctx, maxPlanTime)
-	defer cancel()
-	source, _, _ := ev.view.Record(store.SchemaRecord)
-	sources := map[string][]byte{contentDigest(source): source}
-	for key := range ev.view.Records(modelKey) {
-		if err := ev.task.yield(ctx); err != nil {
-			return nil, err
-		}
-		value, _, _ := ev.view.Record(key)
-		sources[string(value[:digestLen])] = modelText(ev.view, key[len(modelKey):])
-	}
-	risks := make([]impact.Risk, len(tuples))
-	for isStable := false; !isStable; {
-		isStable = true
-		for _, digest := range slices.Sorted(maps.Keys(sources)) {
-			// A holder of a slot must not wait for a schema to be compiled.
-			ev.task.release()
-			g, err := tn.graphOfText(ctx, ev.view, sources[digest])
-			if err == nil && !g.HasDependencies() {
-				err = g.PrepareDependencies(ev.task.pauser(ctx))
-			}
-			if err != nil {
-				return nil, err
-			}
-			q := &impact.Question{Old: g, New: g, Now: ev.Watermark(), Limits: tn.service.opts.Limits, Scheduler: ev.task, Reads: maxRiskReads}
-			isModelStable, err := raise(ctx, ev.view, q, tuples, risks)
-			if err != nil {
-				return nil, questionErrorFor(ctx, err)
-			}
-			isStable = isStable && isModelStable
+// plan sets r.Rejection, adds each tuple to r.Deleted or r.Kept, and fills r.batches.
+func (r *Removal) plan(pacer *pace.Pacer, tuples []tuple.Tuple, uses map[tuple.Shape]tupleUse) {
+	// The order of a scan may differ between nodes, but the plan must not.
+	slices.SortFunc(tuples, func(a, b tuple.Tuple) int {
+		pacer.Step(1)
+		return cmp.Or(strings.Compare(a.Object.Type, b.Object.Type), strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Relation, b.Relation),
+			strings.Compare(a.Subject.Type, b.Subject.Type), strings.Compare(a.Subject.ID, b.Subject.ID), strings.Compare(a.Subject.Relation, b.Subject.Relation))
+	})
+	r.Rejection = r.findRejection(pacer, tuples, uses)
+
+	// The references that only grant are deleted first. After that, the target's own tuples affect no other object.
+	// The references that can also deny are deleted last, so that they share one write if they fit. A user then
+	// leaves a group that grants access and a group that is banned at the same revision.
+	var references, own [schema.Mixed + 1][]tuple.Tuple
+	for _, t := range tuples {
+		pacer.Step(1)
+		use := uses[t.Shape()]
+		switch why := r.whyKept(t, use); {
+		case why != "":
+			r.Kept = append(r.Kept, KeptTuple{t, why})
+		case t.Object == r.target:
+			own[use.polarity] = append(own[use.polarity], t)
+		default:
+			references[use.polarity] = append(references[use.polarity], t)
 		}
 	}
-	return risks, nil
+	r.Deleted = slices.Concat(references[schema.Grants], own[schema.Grants], own[schema.Mixed], own[schema.Denies],
+		references[schema.Mixed], references[schema.Denies])
+	r.split(pacer)
+}
+
+// findRejection returns the error for the first tuple that forbids the removal, or nil. Inherited bans come first,
+// because the advice for a managed tuple, to delete its row, could lift such a ban.
+func (r *Removal) findRejection(pacer *pace.Pacer, tuples []tuple.Tuple, uses map[tuple.Shape]tupleUse) *Error {
+	var managed *Error
+	for _, t := range tuples {
+		pacer.Step(1)
+		use := uses[t.Shape()]
+		leadsThroughTarget := t.Object != r.target && (use.isLink || t.Subject.Relation != "")
+		if leadsThroughTarget && use.polarity != schema.Grants && !r.allowAccessGain {
+			return r.inheritedBanError(t, use)
+		}
+		if managed == nil && use.sync != "" && use.polarity != schema.Denies {
+			managed = &Error{Reason: apierr.ManagedRelation,
+				Message:  fmt.Sprintf("the sync %q manages %s, which may grant access", use.sync, truncate(t.Key().String())),
+				Fix:      "delete its row in the database, wait for the sync, and retry",
+				Metadata: map[string]string{"tuple": t.Key().String(), "sync": use.sync, "shape": t.Shape().String()}}
+		}
+	}
+	return managed
+}
+
+// inheritedBanError returns the error for a tuple through which its object could inherit a ban from the target.
+func (r *Removal) inheritedBanError(t tuple.Tuple, use tupleUse) *Error {
+	object, target := truncate(t.Object.String()), truncate(r.target.String())
+	fix := "if nobody needs to stay banned through that tuple, delete it"
+	if use.isLink {
+		// Deleting only the tuple would lift the ban, and leave the object without its parent.
+		fix = fmt.Sprintf("delete %s or move it to another %s", object, r.target.Type)
+	}
+	if use.sync != "" {
+		fix += fmt.Sprintf(" in the database that the sync %q copies, wait for the sync,", use.sync)
+	}
+	return &Error{Reason: apierr.InheritedBan,
+		Message:  fmt.Sprintf("%s could inherit a ban or an .all() condition from %s through %s", object, target, truncate(t.Key().String())),
+		Fix:      fix + ` and retry, or accept that subjects may gain access with allow_access_gain (--allow-access-gain of "pemba tuple delete")`,
+		Metadata: map[string]string{"tuple": t.Key().String()}}
+}
+
+// whyKept returns the reason for keeping t, or "" if t is to be deleted. r.Rejection must be set first.
+func (r *Removal) whyKept(t tuple.Tuple, use tupleUse) string {
+	isDirect := t.Subject.Object() == r.target && t.Subject.Relation == ""
+	isPlainGrant := isDirect && use.polarity == schema.Grants && !use.isLink
+	switch {
+	case use.sync != "":
+		return fmt.Sprintf("the sync %q manages it, so delete its row in the database", use.sync)
+	case isDirect && use.polarity == schema.Denies && !use.isLink && !r.allowAccessGain:
+		return "it is a ban: the schema only subtracts its relation"
+	case r.Rejection != nil && !isPlainGrant:
+		return "the deletion cannot be completed yet"
+	}
+	return ""
 }
 
 // split divides r.Deleted into r.batches, so that the last write is as large as possible.
@@ -159,13 +272,13 @@ func lastWriteLen(tuples []tuple.Tuple) int {
 	return len(tuples)
 }
 
-// apply writes the batches, sets r.Token, and adds the tuples that were written concurrently to r.Kept. Each write requires the
-// preconditions and the schema of ev, which has the view of the plan. A failure after the first write has the reason PartlyDeleted.
-func (r *Removal) apply(ctx context.Context, tn *Tenant, ev *Evaluator, by Caller, preconditions ...Precondition) error {
+// apply writes the batches and sets r.Token. Each write requires the preconditions and the schema of the plan. It then returns
+// r.Rejection, if that is set. Any other failure after the first write has the reason PartlyDeleted.
+func (r *Removal) apply(ctx context.Context, by Caller, preconditions ...Precondition) error {
 	// A holder of a slot must not wait for a write.
-	ev.task.release()
+	r.ev.task.release()
 	preconditions = append(preconditions, Precondition{Kind: SchemaUnchanged, Since: r.Start})
-	if len(r.batches) == 0 && isMigrating(ev.view) {
+	if len(r.batches) == 0 && isMigrating(r.ev.view) {
 		r.batches = [][]tuple.Tuple{nil}
 	}
 	deleted := 0
@@ -174,45 +287,50 @@ func (r *Removal) apply(ctx context.Context, tn *Tenant, ev *Evaluator, by Calle
 		for _, t := range batch {
 			request.Updates = append(request.Updates, deletionOf(t))
 		}
-		result, err := tn.write(ctx, by, request, ev.view.Incarnation())
+		result, err := r.tenant.write(ctx, by, request, r.ev.view.Incarnation())
 		if err != nil {
 			return removalError(contextError(err), deleted)
 		}
 		r.Token = result.Token
 		deleted += len(batch)
 	}
-	if err := r.reportNewTuples(ctx, tn, ev.task); err != nil {
+	if r.Rejection != nil {
+		r.Rejection.Metadata["deleted"] = fmt.Sprint(deleted)
+		if deleted > 0 {
+			r.Rejection.Message += fmt.Sprintf("; only its direct grants were deleted (%d of %d tuples)", deleted, deleted+len(r.Kept))
+		}
+		return r.Rejection
+	}
+	if len(r.batches) == 0 {
+		return nil
+	}
+	if err := r.requireGrantsGone(ctx); err != nil {
 		return removalError(contextError(err), deleted)
 	}
 	return nil
 }
 
-// reportNewTuples completes r.Kept, so that it lists every tuple that remains at r.Token. Otherwise a user who keeps
-// replacing one grant with another would survive a deletion that reports no kept tuples.
-func (r *Removal) reportNewTuples(ctx context.Context, tn *Tenant, work *task) error {
-	after, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: r.Token})
+// requireGrantsGone returns an error if a tuple that may grant access remains at r.Token. Otherwise it replaces r.Kept with the
+// tuples that remain. A precondition could ensure the same, but would let a user stall her deletion by writing tuples.
+func (r *Removal) requireGrantsGone(ctx context.Context) error {
+	after, err := r.tenant.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: r.Token})
 	if err != nil {
 		return err
 	}
-	defer work.release()
-	isReported := map[tuple.Key]bool{}
-	for _, kept := range r.Kept {
-		if err := work.yield(ctx); err != nil {
-			return err
-		}
-		isReported[kept.Key()] = true
+	tuples, uses, err := r.scan(ctx, after.view)
+	if err != nil {
+		return err
 	}
-	for _, filter := range r.filters {
-		err := after.view.Scan(filter, nil, work.pauser(ctx), func(t tuple.Tuple) bool {
-			if !isReported[t.Key()] {
-				isReported[t.Key()] = true
-				r.Kept = append(r.Kept, KeptTuple{t, "it was written during the deletion, so retry to delete it"})
-			}
-			return true
-		})
-		if err != nil {
+	r.Kept = nil
+	for _, t := range tuples {
+		if err := r.ev.task.yield(ctx); err != nil {
 			return err
 		}
+		use := uses[t.Shape()]
+		if use.polarity != schema.Denies {
+			return &Error{Reason: apierr.Conflict, Message: truncate(t.Key().String()) + " was written during the deletion", Fix: "retry the deletion"}
+		}
+		r.Kept = append(r.Kept, KeptTuple{t, cmp.Or(r.whyKept(t, use), "it is a ban that was written during the deletion")})
 	}
 	return nil
 }

@@ -135,9 +135,14 @@ const (
 	// ReasonUnknownTenant has the code NOT_FOUND. There is no such tenant, or the caller may not
 	// use it. "pemba whoami" shows which tenants the caller may use.
 	ReasonUnknownTenant Reason = "UNKNOWN_TENANT"
+	// ReasonInheritedBan has the code FAILED_PRECONDITION. Another object could inherit a ban or an
+	// .all() condition through the object to delete. The metadata has one such tuple. If an arrow
+	// follows it, delete or move its object. If it has a userset, delete the tuple unless its ban
+	// is still needed. Or set allow_access_gain.
+	ReasonInheritedBan Reason = "INHERITED_BAN"
 	// ReasonManagedRelation has the code FAILED_PRECONDITION. A sync copies these tuples from a
-	// database, so nobody else may write them. Change that database. In an emergency, "pemba sync
-	// release" allows other writes.
+	// database, so nobody else may write or delete them. Change that database, and wait for the
+	// sync. In an emergency, "pemba sync release" allows other writes.
 	ReasonManagedRelation Reason = "MANAGED_RELATION"
 	// ReasonSyncFenced has the code FAILED_PRECONDITION. The sync has registered or written in the
 	// meantime. Register again, and compare all tuples.
@@ -448,11 +453,12 @@ const (
 	ReasonTooManyMatches Reason = "TOO_MANY_MATCHES"
 	// ReasonNotAtomic has the code INVALID_ARGUMENT. A deletion needs several writes, and would
 	// delete a tuple that one of its preconditions requires. Narrow the filter, or require another
-	// tuple. For DeleteObject, one of the writes might grant access. Nothing was deleted.
+	// tuple. Nothing was deleted.
 	ReasonNotAtomic Reason = "NOT_ATOMIC"
 	// ReasonPartlyDeleted has the code FAILED_PRECONDITION. An offboarding, an object deletion or a
-	// deletion with preconditions has failed after its first write. The metadata has the number of
-	// deleted tuples and the cause. Retry the deletion to delete the rest.
+	// deletion with preconditions has failed after its first write, or a grant was written while
+	// its object was being deleted. The metadata has the number of deleted tuples and the cause.
+	// Retry the deletion to delete the rest.
 	ReasonPartlyDeleted Reason = "PARTLY_DELETED"
 	// ReasonConflict has the code ABORTED. Tuples that match the delete filter kept being written,
 	// so nothing was deleted. Try again later.

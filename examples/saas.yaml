@@ -46,6 +46,8 @@
 #     evaluate the links of all customers.
 #   - Keeping a former member's tuples. Deleting their built-in role revokes their
 #     access as a member, but their other tuples apply again if they return.
+#   - Deleting a customer from the top down. Documents inherit suspensions through their
+#     project, so follow the order in docs/model/multi-tenancy.md.
 #   - Checking stale data after a suspension. See docs/consistency.md.
 #
 #   pemba validate examples/saas.yaml    # runs the tests below
@@ -95,8 +97,8 @@ schema: |-
     // Support engineers whom an admin has allowed to help, for one ticket and a limited time.
     relation support_case: user with break_glass and expiration
 
-    // Restrictions: on one member, and on everybody at once.
-    relation suspended: user
+    // Restrictions. Suspending user:* locks everybody out, including guests, as when you delete the customer.
+    relation suspended: user | user:*
     relation frozen: user:*
     relation links_off: user:*
 

@@ -114,10 +114,14 @@ func (s *reviewServer) Offboard(r *pembav1.OffboardRequest, stream grpc.ServerSt
 
 func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pembav1.Offboarding) error) error {
 	remaining := reviewSender{ctx, func(part *pembav1.ReviewResponse) error { return send(&pembav1.Offboarding{Remaining: part}) }}
-	if err := send(&pembav1.Offboarding{Plan: o.Plan, StartToken: o.Start, MoreOrphans: o.HasMoreOrphans}); err != nil {
+	first := &pembav1.Offboarding{Plan: o.Plan, StartToken: o.Start, MoreOrphans: o.HasMoreOrphans, KeepsAccess: o.KeepsAccess}
+	if o.Rejection != nil {
+		first.Rejection = o.Rejection.Error()
+	}
+	if err := send(first); err != nil {
 		return err
 	}
-	err := sendRemoval(ctx, &o.Removal, func(deleted []*pembav1.Tuple, kept []*pembav1.KeptTuple) error {
+	err := sendRemoval(ctx, o.Removal, func(deleted []*pembav1.Tuple, kept []*pembav1.KeptTuple) error {
 		return send(&pembav1.Offboarding{Deleted: deleted, Kept: kept})
 	})
 	if err != nil {

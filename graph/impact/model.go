@@ -37,8 +37,6 @@ type edge struct {
 	via string
 	// isArrow is set if an arrow follows those tuples. Otherwise they name the used member as a userset.
 	isArrow bool
-	// isNegated is set if the used member is on the right side of an odd number of exclusions.
-	isNegated bool
 }
 
 // filter selects the tuples of e.via that lead to the used atom.
@@ -57,8 +55,6 @@ type reader struct {
 	target string
 	// isAll is set if the arrow is .all().
 	isAll bool
-	// isNegated is set if the tuples are read on the right side of an odd number of exclusions.
-	isNegated bool
 }
 
 // A cause is a set of tuples through which the change may alter the result of a member's own expression.
@@ -90,7 +86,7 @@ func newModel(ctx context.Context, v store.View, q *Question) (*model, error) {
 					return nil, err
 				}
 				member := Member{d.Name, r.Name}
-				m.addEdges(m.sides[i], member, m.sides[i].body(member), false, added)
+				m.addEdges(m.sides[i], member, m.sides[i].body(member), added)
 			}
 		}
 	}
@@ -131,11 +127,9 @@ type relationReader struct {
 	reader   reader
 }
 
-// addEdges records the members that e uses and the relations that it reads. e is part of user's expression,
-// and isNegated says whether it is on the right side of an odd number of exclusions.
-func (m *model) addEdges(s *side, user Member, e schema.Expr, isNegated bool, added addedSet) {
+// addEdges records the members that e uses and the relations that it reads. e is part of user's expression.
+func (m *model) addEdges(s *side, user Member, e schema.Expr, added addedSet) {
 	use := func(e edge) {
-		e.isNegated = isNegated
 		if !added.edges[e] && s.relations[e.used] != nil {
 			added.edges[e] = true
 			m.uses[user] = append(m.uses[user], e)
@@ -143,7 +137,6 @@ func (m *model) addEdges(s *side, user Member, e schema.Expr, isNegated bool, ad
 		}
 	}
 	read := func(relation Member, r reader) {
-		r.isNegated = isNegated
 		if key := (relationReader{relation, r}); !added.readers[key] {
 			added.readers[key] = true
 			m.readers[relation] = append(m.readers[relation], r)
@@ -163,12 +156,9 @@ func (m *model) addEdges(s *side, user Member, e schema.Expr, isNegated bool, ad
 		for _, t := range s.relations[tupleset].Types {
 			use(edge{used: Member{t.Type, e.Target}, user: user, via: e.Tupleset, isArrow: true})
 		}
-	case *schema.Exclusion:
-		m.addEdges(s, user, e.Base, isNegated, added)
-		m.addEdges(s, user, e.Minus, !isNegated, added)
 	default:
 		for _, c := range schema.Children(e) {
-			m.addEdges(s, user, c, isNegated, added)
+			m.addEdges(s, user, c, added)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/graph/review"
 	"github.com/pemba-authz/pemba/test/oracletest"
 	"github.com/pemba-authz/pemba/test/random"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -204,10 +205,10 @@ func (r *reading) verifyExamples(result *impact.Result, changes []graph.Override
 	}
 }
 
-// verifyOffboarding previews the deletion of a subject's tuples. It must grant nothing, and an orphan must have no holder.
+// verifyOffboarding previews the deletion of a subject's grants. It must grant nothing, and an orphan must have no holder.
 func (r *reading) verifyOffboarding(q graph.Question) {
 	subject := q.Subjects[0]
-	q.Overrides = r.safeDeletions(subject)
+	q.Overrides = r.plainGrants(subject)
 	for _, o := range r.someObjects(q.Object.Type) {
 		if r.checkAccess(o, q.Permission, subject) == oracle.Denied {
 			r.expect(r.checkAccess(o, q.Permission, subject, q.Overrides...), oracle.Denied, o, "after", q.Overrides)
@@ -233,20 +234,10 @@ func (r *reading) verifyOffboarding(q graph.Question) {
 	}
 }
 
-// safeDeletions returns the deletions that an offboarding of subject would make.
-func (r *reading) safeDeletions(subject tuple.Subject) (deletions []graph.Override) {
-	own := slices.DeleteFunc(slices.Clone(r.Tuples[r.rev]), func(t tuple.Tuple) bool { return t.Subject != subject })
-	risks := make([]impact.Risk, len(own))
-	asked := &impact.Question{Old: r.Graph, New: r.Graph, Now: r.question.Now, Limits: r.question.Limits, Reads: maxReads}
-	for isStable := false; !isStable; {
-		var err error
-		isStable, err = impact.RaiseRisks(r.T.Context(), r.view, asked, own, risks)
-		if !r.hasResult(err) {
-			return nil
-		}
-	}
-	for i, t := range own {
-		if risks[i].IsSafe() {
+// plainGrants returns the deletions of the subject's tuples in relations that can only grant.
+func (r *reading) plainGrants(subject tuple.Subject) (deletions []graph.Override) {
+	for _, t := range r.Tuples[r.rev] {
+		if t.Subject == subject && r.Graph.HasShape(t.Key()) && r.Graph.Dependencies().Polarity(t.Object.Type, t.Relation) == schema.Grants {
 			deletions = append(deletions, graph.Hide(t.Key()))
 		}
 	}

@@ -184,20 +184,15 @@ func (m *readMeter) askAboutSubject(subject tuple.Subject, permissions []review.
 		m.review(m.question(review.OfSubject, subject, []review.Permission{p}), "review", p, "for", subject)
 	}
 	q := m.question(review.OfSubject, subject, permissions)
-	var own []tuple.Tuple
 	for t := range m.view.Tuples(tuple.Filter{SubjectType: subject.Type, SubjectID: subject.ID}) {
 		if t.Subject == subject {
-			own = append(own, t)
 			q.Overrides = append(q.Overrides, graph.Hide(t.Key()))
 		}
 	}
-	if len(own) == 0 {
+	if len(q.Overrides) == 0 {
 		return
 	}
-	_, err := impact.RaiseRisks(ctx, m.view, &impact.Question{Old: m.graph, New: m.graph, Now: m.now, Scheduler: m}, own, make([]impact.Risk, len(own)))
-	if err == nil {
-		_, _, err = review.FindOrphans(ctx, m.graph, m.view, q, graph.LeaseFrom(ctx, m))
-	}
+	_, _, err := review.FindOrphans(ctx, m.graph, m.view, q, graph.LeaseFrom(ctx, m))
 	m.record(err, "offboard", subject)
 }
 

@@ -92,8 +92,12 @@ var sections = []Section{
 	{Source: SourceServer, Title: "Conflicts with the current state", Entries: []Entry{
 		{"UNKNOWN_TENANT", CodeNotFound,
 			`There is no such tenant, or the caller may not use it. "pemba whoami" shows which tenants the caller may use.`},
+		{"INHERITED_BAN", CodeFailedPrecondition,
+			"Another object could inherit a ban or an .all() condition through the object to delete. The metadata has one such tuple. " +
+				"If an arrow follows it, delete or move its object. If it has a userset, delete the tuple unless its ban is still needed. " +
+				"Or set allow_access_gain."},
 		{"MANAGED_RELATION", CodeFailedPrecondition,
-			"A sync copies these tuples from a database, so nobody else may write them. Change that database. " +
+			"A sync copies these tuples from a database, so nobody else may write or delete them. Change that database, and wait for the sync. " +
 				`In an emergency, "pemba sync release" allows other writes.`},
 		{"SYNC_FENCED", CodeFailedPrecondition,
 			"The sync has registered or written in the meantime. Register again, and compare all tuples."},
@@ -294,10 +298,10 @@ var sections = []Section{
 			"The delete filter matches more tuples than its limit. Raise the limit, or allow partial deletions."},
 		{"NOT_ATOMIC", CodeInvalidArgument,
 			"A deletion needs several writes, and would delete a tuple that one of its preconditions requires. Narrow the filter, or require another tuple. " +
-				"For DeleteObject, one of the writes might grant access. Nothing was deleted."},
+				"Nothing was deleted."},
 		{"PARTLY_DELETED", CodeFailedPrecondition,
-			"An offboarding, an object deletion or a deletion with preconditions has failed after its first write. " +
-				"The metadata has the number of deleted tuples and the cause. " +
+			"An offboarding, an object deletion or a deletion with preconditions has failed after its first write, " +
+				"or a grant was written while its object was being deleted. The metadata has the number of deleted tuples and the cause. " +
 				"Retry the deletion to delete the rest."},
 		{"CONFLICT", CodeAborted,
 			"Tuples that match the delete filter kept being written, so nothing was deleted. Try again later."},

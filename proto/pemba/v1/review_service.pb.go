@@ -895,7 +895,7 @@ type PreviewOffboardingRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tenant name. The default is "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// A single subject or a userset with up to 250,000 tuples. Required.
+	// A single subject, not a userset, with up to 250,000 tuples. Required.
 	Subject       *Subject `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1136,7 +1136,12 @@ type Offboarding struct {
 	// The access that the subject has without the deleted tuples.
 	Remaining *ReviewResponse `protobuf:"bytes,6,opt,name=remaining,proto3" json:"remaining,omitempty"`
 	// The search for orphans stopped early, so there may be more.
-	MoreOrphans   bool `protobuf:"varint,7,opt,name=more_orphans,json=moreOrphans,proto3" json:"more_orphans,omitempty"`
+	MoreOrphans bool `protobuf:"varint,7,opt,name=more_orphans,json=moreOrphans,proto3" json:"more_orphans,omitempty"`
+	// The kept tuples may give the subject access that a subject without tuples lacks.
+	KeepsAccess bool `protobuf:"varint,8,opt,name=keeps_access,json=keepsAccess,proto3" json:"keeps_access,omitempty"`
+	// Set only in a preview: the message of the error with which Offboard would fail, after deleting the
+	// listed tuples. Empty if it would succeed.
+	Rejection     string `protobuf:"bytes,9,opt,name=rejection,proto3" json:"rejection,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1218,6 +1223,20 @@ func (x *Offboarding) GetMoreOrphans() bool {
 		return x.MoreOrphans
 	}
 	return false
+}
+
+func (x *Offboarding) GetKeepsAccess() bool {
+	if x != nil {
+		return x.KeepsAccess
+	}
+	return false
+}
+
+func (x *Offboarding) GetRejection() string {
+	if x != nil {
+		return x.Rejection
+	}
+	return ""
 }
 
 // Orphan is a permission on an object that someone holds before an offboarding, and nobody holds
@@ -1399,7 +1418,7 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\fskip_preview\x18\x04 \x01(\bR\vskipPreview\"a\n" +
 	"\x10OffboardResponse\x127\n" +
 	"\voffboarding\x18\x01 \x01(\v2\x15.pemba.v1.OffboardingR\voffboarding\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\tR\x05token\"\x9d\x02\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"\xde\x02\n" +
 	"\vOffboarding\x12\x12\n" +
 	"\x04plan\x18\x01 \x01(\tR\x04plan\x12\x1f\n" +
 	"\vstart_token\x18\x02 \x01(\tR\n" +
@@ -1408,7 +1427,9 @@ const file_pemba_v1_review_service_proto_rawDesc = "" +
 	"\x04kept\x18\x04 \x03(\v2\x13.pemba.v1.KeptTupleR\x04kept\x12*\n" +
 	"\aorphans\x18\x05 \x03(\v2\x10.pemba.v1.OrphanR\aorphans\x126\n" +
 	"\tremaining\x18\x06 \x01(\v2\x18.pemba.v1.ReviewResponseR\tremaining\x12!\n" +
-	"\fmore_orphans\x18\a \x01(\bR\vmoreOrphans\"\x9a\x01\n" +
+	"\fmore_orphans\x18\a \x01(\bR\vmoreOrphans\x12!\n" +
+	"\fkeeps_access\x18\b \x01(\bR\vkeepsAccess\x12\x1c\n" +
+	"\trejection\x18\t \x01(\tR\trejection\"\x9a\x01\n" +
 	"\x06Orphan\x12(\n" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1e\n" +
 	"\n" +

@@ -40,11 +40,10 @@ type ReviewServiceClient interface {
 	Review(ctx context.Context, in *ReviewRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReviewResponse], error)
 	// PreviewOffboarding reports what Offboard would do at the latest revision. It writes nothing.
 	PreviewOffboarding(ctx context.Context, in *PreviewOffboardingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PreviewOffboardingResponse], error)
-	// Offboard deletes the tuples whose subject is exactly the given one. It keeps managed tuples,
-	// bans, and every tuple whose deletion may grant someone access. If the schema or the tuples to
-	// delete do not match the given plan, it fails with the reason PRECONDITION_FAILED. Deleting more
-	// than 10,000 tuples takes several writes, none of which grants access. After a failure, a new
-	// preview shows what is left.
+	// Offboard deletes a subject as TupleService.DeleteObject does, and adds a report for administrators.
+	// The report can take seconds, so applications should call DeleteObject instead. If the schema or the
+	// tuples to delete do not match the given plan, it fails with the reason PRECONDITION_FAILED. After a
+	// failure, a new preview shows what is left.
 	Offboard(ctx context.Context, in *OffboardRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[OffboardResponse], error)
 }
 
@@ -129,11 +128,10 @@ type ReviewServiceServer interface {
 	Review(*ReviewRequest, grpc.ServerStreamingServer[ReviewResponse]) error
 	// PreviewOffboarding reports what Offboard would do at the latest revision. It writes nothing.
 	PreviewOffboarding(*PreviewOffboardingRequest, grpc.ServerStreamingServer[PreviewOffboardingResponse]) error
-	// Offboard deletes the tuples whose subject is exactly the given one. It keeps managed tuples,
-	// bans, and every tuple whose deletion may grant someone access. If the schema or the tuples to
-	// delete do not match the given plan, it fails with the reason PRECONDITION_FAILED. Deleting more
-	// than 10,000 tuples takes several writes, none of which grants access. After a failure, a new
-	// preview shows what is left.
+	// Offboard deletes a subject as TupleService.DeleteObject does, and adds a report for administrators.
+	// The report can take seconds, so applications should call DeleteObject instead. If the schema or the
+	// tuples to delete do not match the given plan, it fails with the reason PRECONDITION_FAILED. After a
+	// failure, a new preview shows what is left.
 	Offboard(*OffboardRequest, grpc.ServerStreamingServer[OffboardResponse]) error
 	mustEmbedUnimplementedReviewServiceServer()
 }

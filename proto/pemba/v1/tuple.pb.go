@@ -593,7 +593,7 @@ type KeptTuple struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Always set.
 	Tuple *Tuple `protobuf:"bytes,1,opt,name=tuple,proto3" json:"tuple,omitempty"`
-	// A human-readable reason, such as "the schema only subtracts its relation".
+	// A human-readable reason, such as "it is a ban: the schema only subtracts its relation".
 	Why           string `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

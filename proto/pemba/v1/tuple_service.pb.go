@@ -1719,10 +1719,10 @@ type DeleteObjectRequest struct {
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// An object with up to 250,000 tuples. Required.
 	Object *Object `protobuf:"bytes,2,opt,name=object,proto3" json:"object,omitempty"`
-	// Accept that subjects may gain access, during the deletion or after it, for example because a
-	// ban is lifted. Managed tuples are still kept.
+	// Accept that subjects may gain access: delete the object's direct bans too, and do not fail with
+	// INHERITED_BAN. It changes nothing for tuples that a sync manages.
 	AllowAccessGain bool `protobuf:"varint,3,opt,name=allow_access_gain,json=allowAccessGain,proto3" json:"allow_access_gain,omitempty"`
-	// Report what would be deleted and kept, and write nothing.
+	// Report what would be deleted and kept, or the error, and write nothing.
 	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1791,7 +1791,7 @@ type DeleteObjectResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The next deleted tuples, with their caveats and expirations.
 	Deleted []*Tuple `protobuf:"bytes,1,rep,name=deleted,proto3" json:"deleted,omitempty"`
-	// The next tuples that remain. A new object with the same ID would inherit them.
+	// The next bans that remain. A new object with the same ID would inherit them.
 	Kept []*KeptTuple `protobuf:"bytes,2,rep,name=kept,proto3" json:"kept,omitempty"`
 	// Consistency token for a revision without the deleted tuples, or for the revision that a dry run
 	// has read. Only the last message has it.

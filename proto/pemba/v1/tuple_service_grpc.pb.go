@@ -60,12 +60,17 @@ type TupleServiceClient interface {
 	// is a message for each durable write. After a failure, retry the call to continue. Tuples that
 	// are written during the deletion may also be deleted.
 	DeleteMatching(ctx context.Context, in *DeleteMatchingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteMatchingResponse], error)
-	// DeleteObject deletes the tuples that have an object as their object or in their subject,
-	// including its usersets. It keeps and reports managed tuples, bans of the object from other
-	// objects, and every tuple whose deletion may grant someone access. Up to 10,000 tuples are
-	// deleted atomically. If more writes are needed and one of them might grant access, the call
-	// fails with the reason NOT_ATOMIC before the first. It is safe to retry, and an object without
-	// tuples is not an error.
+	// DeleteObject deletes a user, a group or any other object: the tuples that have it as their object
+	// or in their subject, including its usersets. It keeps and reports direct bans of the object, and
+	// bans that a sync manages. Success means that the object's grants are gone.
+	//
+	// It fails with the reason INHERITED_BAN if another object could inherit a ban or an .all() condition
+	// through this one, and with MANAGED_RELATION if a sync manages a tuple that may grant access. It then
+	// deletes only the tuples with the object as their plain subject, in relations that can only grant and
+	// that no arrow follows. If a grant is written during the call, it fails with PARTLY_DELETED.
+	//
+	// Up to 10,000 tuples are deleted atomically. It is safe to retry, and an object without tuples is not
+	// an error.
 	DeleteObject(ctx context.Context, in *DeleteObjectRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteObjectResponse], error)
 	// Import writes tuple batches sequentially, each atomically. Existing tuples are replaced. Each
 	// batch has a sequence number, and the responses report the last one that is durable. If the
@@ -324,12 +329,17 @@ type TupleServiceServer interface {
 	// is a message for each durable write. After a failure, retry the call to continue. Tuples that
 	// are written during the deletion may also be deleted.
 	DeleteMatching(*DeleteMatchingRequest, grpc.ServerStreamingServer[DeleteMatchingResponse]) error
-	// DeleteObject deletes the tuples that have an object as their object or in their subject,
-	// including its usersets. It keeps and reports managed tuples, bans of the object from other
-	// objects, and every tuple whose deletion may grant someone access. Up to 10,000 tuples are
-	// deleted atomically. If more writes are needed and one of them might grant access, the call
-	// fails with the reason NOT_ATOMIC before the first. It is safe to retry, and an object without
-	// tuples is not an error.
+	// DeleteObject deletes a user, a group or any other object: the tuples that have it as their object
+	// or in their subject, including its usersets. It keeps and reports direct bans of the object, and
+	// bans that a sync manages. Success means that the object's grants are gone.
+	//
+	// It fails with the reason INHERITED_BAN if another object could inherit a ban or an .all() condition
+	// through this one, and with MANAGED_RELATION if a sync manages a tuple that may grant access. It then
+	// deletes only the tuples with the object as their plain subject, in relations that can only grant and
+	// that no arrow follows. If a grant is written during the call, it fails with PARTLY_DELETED.
+	//
+	// Up to 10,000 tuples are deleted atomically. It is safe to retry, and an object without tuples is not
+	// an error.
 	DeleteObject(*DeleteObjectRequest, grpc.ServerStreamingServer[DeleteObjectResponse]) error
 	// Import writes tuple batches sequentially, each atomically. Existing tuples are replaced. Each
 	// batch has a sequence number, and the responses report the last one that is durable. If the

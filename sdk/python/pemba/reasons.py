@@ -43,6 +43,7 @@ Reason = Literal[
     "FOREIGN_ORIGIN",
     "FOREIGN_HOST",
     "UNKNOWN_TENANT",
+    "INHERITED_BAN",
     "MANAGED_RELATION",
     "SYNC_FENCED",
     "SYNC_RELEASED",

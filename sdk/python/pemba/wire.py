@@ -537,6 +537,8 @@ class Offboarding(TypedDict):
     orphans: list[Orphan]
     remaining: NotRequired[ReviewResponse]
     moreOrphans: bool
+    keepsAccess: bool
+    rejection: str
 
 
 class OrderUpdatesResponse(TypedDict):

@@ -41,6 +41,7 @@ export type Reason =
   | "FOREIGN_ORIGIN"
   | "FOREIGN_HOST"
   | "UNKNOWN_TENANT"
+  | "INHERITED_BAN"
   | "MANAGED_RELATION"
   | "SYNC_FENCED"
   | "SYNC_RELEASED"

@@ -515,6 +515,8 @@ export interface Offboarding {
   orphans: Orphan[];
   remaining?: ReviewResponse;
   moreOrphans: boolean;
+  keepsAccess: boolean;
+  rejection: string;
 }
 
 export interface OrderUpdatesResponse {

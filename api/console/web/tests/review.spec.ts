@@ -93,7 +93,7 @@ definition shelf {
   await page.goto(`${server.url}#/object?id=user:mia`);
   await page.getByRole("button", { name: "Offboard" }).click();
   await expect(page.getByRole("dialog")).toContainText(
-    /blocked Only subtracted on shelf:b directly as barred.*1 permission left without a holder\s*revoke on token:ci Keeps access of its own/,
+    /may keep access.*blocked Only subtracted on shelf:b directly as barred.*1 permission left without a holder\s*revoke on token:ci Keeps access of its own/,
   );
   await review(page, "offboard-marks");
 });
@@ -129,7 +129,7 @@ test("sign in, find Mia's three paths, offboard her with a reason, find that in 
   await page.getByRole("table", { name: "Rows" }).getByRole("link", { name: "user:mia" }).first().click();
   await press("Offboard");
   await expect(dialog).toContainText(
-    /will still have access.*view on document:news through user:\*.*without a holder.*edit on document:notes.*The schema only subtracts/,
+    /will have only public access left.*view on document:news through user:\*.*without a holder.*edit on document:notes.*It is a ban/,
   );
   await page.getByLabel("Reason").fill("Mia has left, HR-1042");
   await review(page, "offboard");
@@ -139,7 +139,7 @@ test("sign in, find Mia's three paths, offboard her with a reason, find that in 
   await expect(dialog).toContainText("have changed since the preview");
   await expect(dialog).not.toContainText("may have been deleted");
   await press("Delete 5 tuples");
-  await expect(dialog).toContainText(/still has access.*5 tuples deleted.*pemba tuple undo/);
+  await expect(dialog).toContainText(/has only public access left.*5 tuples deleted.*pemba tuple undo/);
   await review(page, "offboard-done");
   expect(stored().filter((t) => t.includes("user:mia"))).toEqual(["document:merger#banned@user:mia"]);
 

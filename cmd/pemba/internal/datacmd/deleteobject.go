@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// minObjectTimeout leaves a server enough time to plan the deletion of a large object.
+// minObjectTimeout leaves a server enough time to delete a large object.
 const minObjectTimeout = 2 * time.Minute
 
 // objectDeletion is "pemba tuple delete --object" with its flags.
@@ -21,7 +21,7 @@ type objectDeletion struct {
 	allowAccessGain bool
 }
 
-// run deletes the object. It returns the exit status as an error if tuples are kept.
+// run deletes the object. Kept bans are not a failure.
 func (d *objectDeletion) run(ctx context.Context, s *cli.Servers, dryRun bool) error {
 	object, err := tuple.ParseObject(d.objectText)
 	if err != nil {
@@ -37,14 +37,9 @@ func (d *objectDeletion) run(ctx context.Context, s *cli.Servers, dryRun bool) e
 		cli.Warnf(d.env.Err, "%s appears in no tuple; unless it has been deleted before, check the ID and the tenant", object)
 	}
 	if d.env.JSON {
-		err = d.printJSON(result)
-	} else {
-		err = d.print(result, dryRun)
+		return d.printJSON(result)
 	}
-	if err == nil && len(result.Kept) > 0 {
-		return cli.ExitStatus(cli.ExitNo)
-	}
-	return err
+	return d.print(result, dryRun)
 }
 
 func (d *objectDeletion) printJSON(result client.Removal) error {
@@ -73,7 +68,7 @@ func (d *objectDeletion) print(result client.Removal, dryRun bool) error {
 		fmt.Fprintf(env.Err, "  %s: %s\n", k.Tuple, k.Why)
 	}
 	if len(result.Kept) > 0 && !d.allowAccessGain {
-		fmt.Fprintln(env.Err, "note: a new object with this ID would inherit the kept tuples; --allow-access-gain deletes those that no sync manages")
+		fmt.Fprintln(env.Err, "note: a new object with this ID would inherit the kept bans; --allow-access-gain deletes those that no sync manages")
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package datacmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -25,20 +26,19 @@ func newTupleOffboardCommand(env *cli.Env) *cobra.Command {
 	o := &offboarding{env: env}
 	o.cmd = env.TenantCommand(&cobra.Command{
 		Use:   "offboard SUBJECT",
-		Short: "Delete a subject's tuples without granting anyone access; list what remains",
-		Long: `Delete the tuples whose subject is exactly SUBJECT. The command shows a preview and prompts before
-writing. If the schema or the tuples to delete change after the preview, nothing is deleted. With
---yes, it deletes the current tuples without showing a preview. To delete a group or another
-object with all its tuples, use "pemba tuple delete --object".
+		Short: "Delete a user, with a preview and a report of what remains",
+		Long: `Delete SUBJECT as "pemba tuple delete --object" does, and report the effects. The command shows a
+preview and prompts before writing. If the schema or the tuples to delete change after the preview,
+nothing is deleted. With --yes, it deletes the current tuples without showing a preview.
 
-It keeps bans, the tuples that a sync manages, and every tuple whose deletion may grant someone
-access, such as the membership in a group that is banned from a public document. It lists them,
-the permissions that lose their last holder, and all permissions that the subject keeps.
-Permissions that the schema uses only in exclusions, such as bans, are marked "only subtracted".
-Finally, it prints the command that undoes the deletion.
+The report lists the deleted tuples, the bans that are kept, the permissions that lose their last
+holder, and all permissions that the subject keeps. Permissions that the schema uses only in
+exclusions are marked "only subtracted". Finally, it prints the command that undoes the deletion.
 
-The exit code is 1 if the subject keeps any permission, even a marked one or through a wildcard,
-or if that could not be ruled out. The command needs the read, check and write scopes.`,
+Access that a subject without tuples has as well, such as to a public document, is not a failure.
+The exit code is 1 if a kept tuple may give the subject any other permission, even a marked one.
+It is 2 if the deletion is rejected, for example because a sync manages one of the subject's grants.
+The command needs the read, check and write scopes.`,
 		Example: `  pemba tuple offboard user:mia --dry-run
   pemba tuple offboard user:mia --reason 'left the company, HR-1042' --yes`,
 		Args: cli.ExactArgs(1),
@@ -79,28 +79,42 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 	if !o.yes {
 		confirmation.Plan = preview.GetPlan()
 		printOffboarding(o.env.Err, preview, "to delete", maxPlanLines)
+		if preview.GetRejection() != "" {
+			cli.Warnf(o.env.Err, "the offboarding will fail after deleting these tuples: %s", preview.GetRejection())
+		}
 		if err := o.env.Confirm(ctx, fmt.Sprintf("Delete %s? [y/N] ", cli.TuplesText(len(preview.GetDeleted())))); err != nil {
 			return err
 		}
 	}
-	undoHint := func(from, to string) string {
-		return o.env.UndoHint(o.cmd, from, to, "--filter", cli.ShellWord("@"+subject.String()), "--only", deletedTuple)
-	}
 	result := &pb.Offboarding{}
 	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.Offboard, confirmation, func(part *pb.OffboardResponse) { proto.Merge(result, part.GetOffboarding()) })
 	if err != nil {
-		hint := "rerun the command to see what is left; if tuples were deleted, " + undoHint(preview.GetStartToken(), bulk.Now)
+		hint := "rerun the command to see what is left; if tuples were deleted, " + o.undoHint(subject, preview, bulk.Now)
 		if failover.Reason(err) == apierr.MissingScope {
 			return err
 		}
 		return &cli.HintError{Err: s.WrapWriteError(err, "the outcome is unknown"), Hint: hint, OnSignal: true}
 	}
 	err = o.finish(result, "deleted")
-	fmt.Fprintln(o.env.Err, undoHint(result.GetStartToken(), result.GetRemaining().GetToken()))
+	fmt.Fprintln(o.env.Err, o.undoHint(subject, result, result.GetRemaining().GetToken()))
 	return err
 }
 
-// finish prints an offboarding to standard output. It returns the exit status as an error if access may remain.
+// undoHint returns the commands that restore the tuples that were deleted between the start of plan and the token to.
+// The subject's own tuples come first, because they may hold bans that other objects rely on.
+func (o *offboarding) undoHint(subject tuple.Subject, plan *pb.Offboarding, to string) string {
+	command := func(filter string) string {
+		return o.env.UndoHint(o.cmd, plan.GetStartToken(), to, "--filter", cli.ShellWord(filter), "--only", deletedTuple)
+	}
+	hint := command("@" + subject.String())
+	if slices.ContainsFunc(plan.GetDeleted(), func(t *pb.Tuple) bool { return tuplepb.From(t).Object == subject.Object() }) {
+		hint = command(subject.String()+"#*@*") + "\n" + hint
+	}
+	return hint
+}
+
+// finish prints an offboarding to standard output. It returns an error if the deletion is rejected, and the exit status
+// as an error if the subject may keep more access than a stranger has.
 func (o *offboarding) finish(result *pb.Offboarding, deletedHeading string) error {
 	out := cli.NewBuffer(o.env.Out)
 	if o.env.JSON {
@@ -113,7 +127,10 @@ func (o *offboarding) finish(result *pb.Offboarding, deletedHeading string) erro
 	if err := out.Flush(); err != nil {
 		return err
 	}
-	if remaining := result.GetRemaining(); len(remaining.GetRows()) > 0 || remaining.GetIncomplete() != "" {
+	if result.GetRejection() != "" {
+		return errors.New(result.GetRejection())
+	}
+	if result.GetKeepsAccess() {
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	return nil
@@ -156,7 +173,11 @@ func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, lim
 		cli.Warnf(w, "the list of remaining access is incomplete: %s", remaining.GetIncomplete())
 		heading += ", at least"
 	}
-	printList(cli.Bad, heading, len(remaining.GetRows()), func(i int) string {
+	style := cli.Heading
+	if o.GetKeepsAccess() {
+		style = cli.Bad
+	}
+	printList(style, heading, len(remaining.GetRows()), func(i int) string {
 		row := remaining.GetRows()[i]
 		var ways []string
 		for _, p := range row.GetPaths() {

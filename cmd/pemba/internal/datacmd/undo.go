@@ -34,8 +34,10 @@ missing, nothing is written. The command needs the read and write scopes.
   pemba tuple undo "$before" "$after" --filter document:readme --only deleted --yes`,
 		Args: cli.ExactArgs(2),
 	}, cli.Retrying(u.run))
+	u.cmd = cmd
 	f := cmd.Flags()
 	f.StringVar(&u.filter, "filter", "", "only tuples that match this `FILTER`")
+	addPrefixFlag(cmd, &u.prefix)
 	f.StringVar(&u.onlyKind, "only", "", "only one `KIND` of change: deleted, changed or added")
 	f.BoolVar(&u.yes, "yes", false, "write without prompting")
 	f.BoolVar(&u.dryRun, "dry-run", false, "print the full plan without writing anything")
@@ -45,10 +47,11 @@ missing, nothing is written. The command needs the read and write scopes.
 
 // undo is "pemba tuple undo" with its flags.
 type undo struct {
-	env              *cli.Env
-	filter, onlyKind string
-	yes, dryRun      bool
-	batch            int
+	env                      *cli.Env
+	cmd                      *cobra.Command
+	filter, prefix, onlyKind string
+	yes, dryRun              bool
+	batch                    int
 }
 
 // run finds the changes between the two tokens in args, prints the plan, asks for confirmation, and
@@ -59,6 +62,9 @@ func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
 		return err
 	}
 	filter, err := parseOptionalFilter(u.filter)
+	if err == nil {
+		filter, err = withPrefix(u.cmd, filter, u.prefix)
+	}
 	if err != nil {
 		return err
 	}

@@ -32,7 +32,7 @@ export function Offboard({ subject }: { subject: Named }) {
         <Dialog wide title={`Result for ${visible(nameOf(subject))}`} onClose={close}>
           <div className="stack">
             <Report offboarding={step} subject={subject} isDone />
-            <Undo subject={subject} from={step.startToken} to={step.remaining!.token} />
+            <Undo subject={subject} plan={step} to={step.remaining!.token} />
             <div className="dialog-actions">
               <Button onPress={close}>Done</Button>
             </div>
@@ -77,48 +77,59 @@ function Preview({ subject, onClose, onDone }: { subject: Named; onClose: () => 
       {offboard.isError && failureOf(offboard.error).metadata.deleted !== "0" && (
         <>
           <Alert tone="warn">Some tuples may have been deleted. The preview shows what is left.</Alert>
-          <Undo subject={subject} from={offboard.variables.startToken} to="now" />
+          <Undo subject={subject} plan={offboard.variables} to="now" />
         </>
       )}
     </FormDialog>
   );
 }
 
-function Undo({ subject, from, to }: { subject: Named; from: string; to: string }) {
+function Undo({ subject, plan, to }: { subject: Named; plan: Offboarding; to: string }) {
   const { can, href } = useSession();
+  const name = nameOf(subject);
+  // The subject's own tuples come first, because they may hold bans that other objects rely on.
+  const filters = plan.deleted.some((tuple) => nameOf(tuple.object!) === name) ? [name + "#*@*", "@" + name] : ["@" + name];
   return (
     <div className="stack tight">
       <h3>To undo this</h3>
       {can("audit") && (
         <p>
-          Open its entry in the <Link to={href("audit")}>audit trail</Link>, or run this command.
+          Open its entry in the <Link to={href("audit")}>audit trail</Link>, or use the CLI.
         </p>
       )}
-      <Command words={["tuple", "undo", from, to, "--filter", "@" + nameOf(subject), "--only", "deleted"]} />
+      {filters.map((filter) => (
+        <Command key={filter} words={["tuple", "undo", plan.startToken, to, "--filter", filter, "--only", "deleted"]} />
+      ))}
     </div>
   );
 }
 
 /** Shows what remains first, because that needs attention, and then the deleted tuples. */
 function Report({ offboarding, subject, isDone }: { offboarding: Offboarding; subject: Named; isDone?: boolean }) {
-  const { deleted, kept, orphans, moreOrphans } = offboarding;
+  const { deleted, kept, orphans, moreOrphans, keepsAccess, rejection } = offboarding;
   const remaining = offboarding.remaining!;
   const name = visible(nameOf(subject));
   return (
     <>
       <Incomplete review={remaining} />
       {remaining.unknown && <Alert tone="warn">{sentence(remaining.unknown)} Unless it has been offboarded before, check the ID.</Alert>}
-      {remaining.rows.length > 0 && (
+      {rejection && (
+        <Alert tone="warn">
+          <b>This offboarding cannot be completed yet.</b> {sentence(rejection)}
+        </Alert>
+      )}
+      {keepsAccess && (
         <Alert tone="warn">
           <b>
-            {name} {isDone ? "still has" : "will still have"} access.
+            {name} may keep access through the kept tuples.
           </b>{" "}
           Offboarding does not remove what is listed here.
         </Alert>
       )}
-      {!remaining.rows.length && !remaining.incomplete && !remaining.unknown && (
+      {!keepsAccess && !rejection && !remaining.unknown && (
         <Alert tone="good">
-          {name} {isDone ? "has" : "will have"} no access left. Nobody gains access.
+          {name} {isDone ? "has" : "will have"} {remaining.rows.length || remaining.incomplete ? "only public access" : "no access"} left.
+          Nobody else gains access.
         </Alert>
       )}
       <List title={count(remaining.rows.length, "remaining permission")} items={remaining.rows}>
