@@ -63,7 +63,7 @@ type Deletion struct {
 // A deletion has no request ID, so the Client never retries one that a server may have begun. It returns an *Error with
 // ReasonUnknownOutcome instead, and the Deletion describes the writes that were acknowledged. Call it again to delete the rest.
 //
-// DeleteMatching also deletes bans. To remove a user or an object safely, use [Client.Offboard] or [Client.DeleteObject].
+// DeleteMatching also deletes bans. To remove a user or an object safely, use [Client.DeleteObject].
 func (c *Client) DeleteMatching(ctx context.Context, r DeleteRequest) (Deletion, error) {
 	r.Tenant = c.tenant(r.Tenant)
 	d := &deleter{client: c, request: r}

@@ -95,7 +95,6 @@ func TestChange_IsRetriedOnlyIfItHasHadNoEffect(t *testing.T) {
 		"DeleteObject": func(ctx context.Context, c *Client) error {
 			return errorOnly(c.DeleteObject(ctx, DeleteObjectRequest{}))
 		},
-		"Offboard":     func(ctx context.Context, c *Client) error { return errorOnly(c.Offboard(ctx, OffboardRequest{})) },
 		"WriteSchema":  func(ctx context.Context, c *Client) error { return errorOnly(c.WriteSchema(ctx, WriteSchemaRequest{})) },
 		"CreateTenant": func(ctx context.Context, c *Client) error { return errorOnly(c.CreateTenant(ctx, "shop")) },
 		"DeleteTenant": func(ctx context.Context, c *Client) error { return c.DeleteTenant(ctx, "shop") },

@@ -47,7 +47,7 @@ func runGoDriver(ctx context.Context, in io.ReadCloser, out io.WriteCloser) {
 		"objects": d.objects, "subjects": d.subjects, "read": d.read, "watch": d.watch, "authorized": d.authorized,
 		"filter": d.rowFilter, "page": d.page,
 		"tagged": d.tagged, "traced": d.traced, "empty": d.empty, "many": d.many, "edge": d.edge, "expand": d.expand,
-		"remove": d.remove, "gateway": d.gateway, "offboard": d.offboard,
+		"remove": d.remove, "gateway": d.gateway,
 	}
 	for lines := bufio.NewScanner(in); lines.Scan(); {
 		words := strings.Fields(lines.Text())
@@ -269,22 +269,10 @@ func (d *goDriver) purge(args []string) (string, error) {
 // remove TYPE ID safe|dry|gain deletes an object, and answers with the objects of the deleted and the kept tuples, and the token.
 func (d *goDriver) remove(args []string) (string, error) {
 	request := client.DeleteObjectRequest{Object: tuple.Object{Type: args[0], ID: args[1]}, DryRun: args[2] == "dry", AllowAccessGain: args[2] == "gain"}
-	removal, err := d.client.DeleteObject(d.ctx, request)
-	return removalText(removal), err
-}
-
-// offboard USER answers with the remaining access and the orphans, and then like remove.
-func (d *goDriver) offboard(args []string) (string, error) {
-	o, err := d.client.Offboard(d.ctx, client.OffboardRequest{Subject: userOf(args[0])})
-	text := func(a client.Access) string { return a.Object.ID + "/" + a.Permission }
-	state := map[bool]string{true: "complete", false: "truncated"}[o.Complete]
-	return fmt.Sprintf("remaining=%s orphans=%s %s %s", commaList(o.Remaining, text), commaList(o.Orphans, text), state, removalText(o.Removal)), err
-}
-
-func removalText(r client.Removal) string {
+	r, err := d.client.DeleteObject(d.ctx, request)
 	deleted := commaList(r.Deleted, func(t tuple.Tuple) string { return t.Object.ID })
 	kept := commaList(r.Kept, func(k client.KeptTuple) string { return k.Tuple.Object.ID })
-	return fmt.Sprintf("deleted=%s kept=%s %s", deleted, kept, r.Token)
+	return fmt.Sprintf("deleted=%s kept=%s %s", deleted, kept, r.Token), err
 }
 
 func commaList[T any](items []T, text func(T) string) string {

@@ -140,14 +140,14 @@ var scenarios = []scenario{
 		s.want("remove folder f safe", "deleted=plan,f kept= TOKEN")
 		s.want("remove folder f safe", "deleted= kept= TOKEN")
 		s.want("remove folders f safe", "error UNKNOWN_TYPE")
-		s.want("offboard eve", "remaining=news/view orphans=plan/view complete deleted=plan kept=menu TOKEN")
+		s.want("remove user eve safe", "deleted=plan kept=menu TOKEN")
 		s.want("remove user eve safe", "deleted= kept=menu TOKEN")
 		s.want("remove user eve gain", "deleted=menu kept= TOKEN")
 	}},
 	{"EveryReadSendsTheTokenOfTheLastRevocation", func(s *session) {
 		for _, revocation := range [][2]string{
 			{"write delete plan eve", "+0 -1 TOKEN"}, {"purge plan", "-1 TOKEN"}, {"remove document plan safe", "deleted=plan kept= TOKEN"},
-			{"offboard eve", "remaining= orphans=plan/view complete deleted=plan kept= TOKEN"},
+			{"remove user eve safe", "deleted=plan kept= TOKEN"},
 		} {
 			s.want("write create plan eve", "+1 -0 TOKEN")
 			token := s.want(revocation[0], revocation[1])
@@ -195,7 +195,7 @@ var scenarios = []scenario{
 		s.want("write create plan ann", "error UNKNOWN_OUTCOME")
 	}},
 	{"ADeletionIsNotRetried", func(s *session) {
-		for _, command := range []string{"purge plan", "remove document plan safe", "offboard ann"} {
+		for _, command := range []string{"purge plan", "remove document plan safe"} {
 			s.store("document:plan#viewer@user:ann")
 			// The Go client sends nothing on a connection whose handshake is incomplete.
 			s.connect(120)
@@ -299,7 +299,7 @@ var httpScenarios = []scenario{
 			{200, "{}", "write create plan ann", "error UNKNOWN_OUTCOME"},
 			{200, "", "purge plan", "error UNKNOWN_OUTCOME"},
 			{200, `{"result": {"deleted": [], "kept": [], "token": ""}}` + "\n", "remove document plan safe", "error UNKNOWN_OUTCOME"},
-			{200, "", "offboard eve", "error UNKNOWN_OUTCOME"},
+			{200, "", "remove user eve safe", "error UNKNOWN_OUTCOME"},
 			{200, "{}\n", "purge plan", "error UNKNOWN_OUTCOME"},
 		} {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

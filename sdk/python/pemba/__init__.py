@@ -8,7 +8,7 @@ from ._model import (
     Answer, AtLeast, BatchAnswer, Caveat, Change, Check, Consistency, Context, Decision, Deletion, Exactly, Explanation, Filter,
     ListedSubject, Object, ObjectQuery, Result, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
 )
-from ._removal import Access, KeptTuple, Offboarding, Removal
+from ._removal import KeptTuple, Removal
 from ._rowfilter import RowFilter, Within
 from .reasons import Reason
 
@@ -16,6 +16,6 @@ __all__ = [
     "Answer", "AsyncClient", "AtLeast", "BatchAnswer", "Caveat", "Change", "Check", "Client", "Code", "Consistency", "Context", "Decision",
     "Deletion", "Exactly", "Explanation", "Filter", "ListedSubject", "Object", "ObjectQuery", "PembaError", "Reason", "Result", "Revision",
     "Subject", "SubjectQuery", "Tuple", "WriteResult", "is_valid_id",
-    "Access", "KeptTuple", "Offboarding", "Removal",
+    "KeptTuple", "Removal",
     "Column", "ColumnType", "RowFilter", "Within",
 ]

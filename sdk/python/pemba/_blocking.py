@@ -102,7 +102,6 @@ class Client:
     write = _blocking(AsyncClient.write)
     delete_matching = _blocking(AsyncClient.delete_matching)
     delete_object = _blocking(AsyncClient.delete_object)
-    offboard = _blocking(AsyncClient.offboard)
     watch = _iterating(AsyncClient.watch)
     call = _blocking(AsyncClient.call)
     stream = _iterating(AsyncClient.stream)

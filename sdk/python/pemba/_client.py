@@ -22,7 +22,7 @@ from ._model import (
     UNSET, Answer, AtLeast, BatchAnswer, Change, Check, Consistency, Context, Deletion, Exactly, Explanation, Filter, ListedSubject,
     Object, ObjectQuery, Result, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
 )
-from ._removal import Offboarding, Removal, decode_offboarding, decode_removal
+from ._removal import Removal, decode_removal
 from ._rowfilter import Question, RowFilter, Within, encode_within
 from ._tokens import WriteTokens
 from ._transport import Call, Key, Repeat, Transport
@@ -61,7 +61,7 @@ class AsyncClient:
         insecure: Allows sending the key without TLS to another machine.
         tenant: The tenant of calls that name none.
         timeout: Limits a whole call, and the time that a list waits for more results, in seconds. The default is 5, but 20 for
-            delete_matching and 60 for review, offboard and delete_object.
+            delete_matching and 60 for review and delete_object.
         read_your_writes: Makes reads without a consistency include all acknowledged writes of this client. If the cluster has lost one of
             them, one read fails with OLD_INCARNATION, FOREIGN_TOKEN or TOKEN_AHEAD. Repeat the recent writes then.
     """
@@ -364,30 +364,18 @@ class AsyncClient:
     async def delete_object(
         self, object: Object, *, allow_access_gain: bool = False, dry_run: bool = False, reason: str = "", tenant: str = UNSET, headers: Headers | None = None,
     ) -> Removal:
-        """Deletes the tuples on both sides of an object, including its usersets. It needs the scopes read and write.
+        """Deletes a user or any other object: the tuples on both of its sides, including its usersets. It needs the scopes read and write.
 
-        It keeps and reports managed tuples and, unless allow_access_gain is set, those whose deletion may lift a ban. A dry run writes nothing.
-        After UNKNOWN_OUTCOME or PARTLY_DELETED, call it again. NOT_ATOMIC means that no safe order of several writes was found.
+        Success means that its grants are gone. It keeps and reports direct bans of the object, and raises INHERITED_BAN if another object
+        could inherit a ban through this one. allow_access_gain lifts both kinds of bans. It raises MANAGED_RELATION if a sync manages a grant.
+        After UNKNOWN_OUTCOME or PARTLY_DELETED, call it again. A dry run writes nothing.
         """
         if getattr(object, "relation", ""):
-            raise TypeError("delete_object takes an object, not a userset; use offboard to delete only the tuples of a userset")
+            raise TypeError("delete_object takes an object, not a userset; use delete_matching to delete only the tuples of a userset")
         request = {"object": codec.encode_object(object), "allowAccessGain": allow_access_gain, "dryRun": dry_run}
-        parts = await self._remove("TupleService/DeleteObject", request, reason, tenant, headers)
-        return decode_removal(parts, parts[-1]["token"])
-
-    async def offboard(self, subject: Subject, *, reason: str = "", tenant: str = UNSET, headers: Headers | None = None) -> Offboarding:
-        """Deletes the tuples whose subject is exactly the given one, and reports the access that remains. It needs the scopes check, read and write.
-
-        It keeps managed tuples, bans, and tuples whose deletion may grant access. After an error, it is safe to call it again.
-        """
-        parts = await self._remove("ReviewService/Offboard", {"subject": codec.encode_subject(subject), "skipPreview": True}, reason, tenant, headers)
-        return decode_offboarding([part["offboarding"] for part in parts], parts[-1]["token"])
-
-    async def _remove(self, method: str, request: Message, reason: str, tenant: str, headers: Headers | None) -> list[Any]:
-        """Returns all messages of a removal. The last one has a token."""
-        call = self._call(method, tenant, headers, reason=reason, timeout=self._timeout or _REVIEW_TIMEOUT, repeat="once")
+        call = self._call("TupleService/DeleteObject", tenant, headers, reason=reason, timeout=self._timeout or _REVIEW_TIMEOUT, repeat="once")
         try:
-            parts = [part async for part in self._transport.stream(call, lambda: request | {"tenant": call.tenant})]
+            parts: list[Any] = [part async for part in self._transport.stream(call, lambda: request | {"tenant": call.tenant})]
             if not parts or not parts[-1].get("token"):
                 raise ended_early()
         except PembaError as error:
@@ -395,7 +383,7 @@ class AsyncClient:
                 raise unknown_outcome(error, "retry the deletion to delete the rest") from error
             raise
         self._record(call, parts[-1]["token"])
-        return parts
+        return decode_removal(parts, parts[-1]["token"])
 
     async def watch(
         self, *, after: str | None = None, filter: Filter | None = None, heartbeats: bool = False, tenant: str = UNSET, headers: Headers | None = None,

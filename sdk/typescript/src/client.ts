@@ -5,7 +5,7 @@ import { encodeRequest, findMethod, lookUp, withField } from "./general.js";
 import { addHeaders, type CallHeaders } from "./headers.js";
 import { sendWithFetch, type Send } from "./http.js";
 import { Merger } from "./merge.js";
-import { decodeOffboarding, decodeRemoval, type Offboarding, type Removal } from "./removal.js";
+import { decodeRemoval, type Removal } from "./removal.js";
 import * as model from "./model.js";
 import type { Answer, Check, Consistency, Filter, ObjectQuery, PermissionQuery, Result, ReviewQuery, SubjectQuery, Tuple } from "./model.js";
 import type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
@@ -367,40 +367,25 @@ export class Client {
   }
 
   /**
-   * Deletes the tuples on both sides of an object, including its usersets. It keeps and reports managed tuples and, unless
-   * allowAccessGain is set, those whose deletion may lift a ban. A dry run writes nothing. It needs the scopes read and write.
-   * After UNKNOWN_OUTCOME or PARTLY_DELETED, call it again. NOT_ATOMIC means that no safe order of several writes was found.
+   * Deletes a user or any other object: the tuples on both of its sides, including its usersets. It needs the scopes read and write.
+   * Success means that its grants are gone. It keeps and reports direct bans of the object, and throws INHERITED_BAN if another object
+   * could inherit a ban through this one. allowAccessGain lifts both kinds of bans. It throws MANAGED_RELATION if a sync manages a grant.
+   * After UNKNOWN_OUTCOME or PARTLY_DELETED, call it again. A dry run writes nothing.
    */
   async deleteObject(
     object: model.ObjectRef,
-    { allowAccessGain, dryRun, ...options }: CallOptions & { allowAccessGain?: boolean; dryRun?: boolean; reason?: string } = {},
+    { allowAccessGain, dryRun, reason, ...options }: CallOptions & { allowAccessGain?: boolean; dryRun?: boolean; reason?: string } = {},
   ): Promise<Removal> {
     const request = { object: model.encodeObject(object), allowAccessGain, dryRun };
-    const { parts, token } = await this.#remove<wire.DeleteObjectResponse>("TupleService/DeleteObject", request, options);
-    return decodeRemoval(parts, token);
-  }
-
-  /**
-   * Deletes the tuples whose subject is exactly the given one, and reports the access that remains. It keeps managed tuples, bans,
-   * and tuples whose deletion may grant access. It needs the scopes check, read and write. After an error, it is safe to call it again.
-   */
-  async offboard(subject: model.Subject, options: CallOptions & { reason?: string } = {}): Promise<Offboarding> {
-    const request = { subject: model.encodeSubject(subject), skipPreview: true };
-    const { parts, token } = await this.#remove<wire.OffboardResponse>("ReviewService/Offboard", request, options);
-    return decodeOffboarding(parts.flatMap((part) => part.offboarding ?? []), token);
-  }
-
-  /** Returns all messages of a removal, and the token that marks the last one. */
-  async #remove<Part extends { token: string }>(method: string, request: object, { reason, ...options }: CallOptions & { reason?: string }) {
     const timeoutMs = options.timeoutMs ?? this.#timeoutMs ?? REVIEW_TIMEOUT_MS;
-    const call: Call = { ...this.#call(method, { ...options, timeoutMs }, reason), repeat: "once" };
+    const call: Call = { ...this.#call("TupleService/DeleteObject", { ...options, timeoutMs }, reason), repeat: "once" };
     try {
-      const parts: Part[] = [];
-      for await (const part of this.#transport.stream<Part>(call, { ...request, tenant: call.tenant })) parts.push(part);
+      const parts: wire.DeleteObjectResponse[] = [];
+      for await (const part of this.#transport.stream<wire.DeleteObjectResponse>(call, { ...request, tenant: call.tenant })) parts.push(part);
       const token = parts.at(-1)?.token;
       if (!token) throw endedEarly();
       this.#tokens?.record(call.tenant, token);
-      return { parts, token };
+      return decodeRemoval(parts, token);
     } catch (error) {
       throw error instanceof PembaError && call.mayHaveApplied ? unknownOutcome(error, "retry the deletion to delete the rest") : error;
     }

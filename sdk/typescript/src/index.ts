@@ -13,7 +13,7 @@ export type {
 } from "./model.js";
 export type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
 export type { Reason } from "./reasons.js";
-export type { Access, KeptTuple, Offboarding, Removal } from "./removal.js";
+export type { KeptTuple, Removal } from "./removal.js";
 export type { FoldFunctions, RowFilter, RowFilterOptions, Within } from "./rowfilter.js";
 export type { Dialect } from "./sql.js";
 export type { Key } from "./transport.js";

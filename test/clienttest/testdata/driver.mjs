@@ -112,11 +112,6 @@ const commands = {
     return `-${deleted} ${token}`;
   },
   remove: async (type, id, mode) => removalText(await client.deleteObject({ type, id }, { dryRun: mode === "dry", allowAccessGain: mode === "gain" })),
-  async offboard(user) {
-    const o = await client.offboard(userOf(user));
-    const text = (access) => `${access.object.id}/${access.permission}`;
-    return `remaining=${o.remaining.map(text)} orphans=${o.orphans.map(text)} ${o.complete ? "complete" : "truncated"} ${removalText(o)}`;
-  },
   objects: (user) => sorted(client.listObjects({ type: "document", permission: "view", subject: userOf(user) }), (id) => id),
   subjects: (id) => sorted(client.listSubjects({ object: documentOf(id), permission: "view", subjectType: "user" }), (s) => `${s.id}=${s.decision}`),
   read: (id) => sorted(client.readTuples(documentOf(id)), (t) => `${t.relation}/${t.subject.id}/${t.caveat?.name ?? ""}`),
@@ -188,7 +183,6 @@ const commands = {
       () => client.write({ touch: [tuple], contextual: [tuple] }),
       () => client.deleteMatching(documentOf("plan"), { ifAllowed: [check] }),
       () => client.deleteObject(documentOf("plan"), { ifAllowed: [check] }),
-      () => client.offboard(userOf("ann"), { ifAllowed: [check] }),
       () => client.write({ touch: [{ ...tuple, expiry: new Date() }] }),
       () => client.write({ touch: [{ ...tuple, caveat: { name: "on_duty", contxt: {} } }] }),
       () => client.write({ touch: [tuple], remove: [viewer("plan", "ben")] }),

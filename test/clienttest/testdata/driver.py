@@ -163,11 +163,6 @@ class Driver:
     def remove(self, type, id, mode):
         return removal_text(wait(self.client.delete_object(Object(type, id), dry_run=mode == "dry", allow_access_gain=mode == "gain")))
 
-    def offboard(self, user):
-        o = wait(self.client.offboard(Subject("user", user)))
-        remaining, orphans = (",".join(f"{a.object.id}/{a.permission}" for a in accesses) for accesses in (o.remaining, o.orphans))
-        return f"remaining={remaining} orphans={orphans} {'complete' if o.complete else 'truncated'} {removal_text(o)}"
-
     def objects(self, user):
         return " ".join(sorted(take(self.client.list_objects(ObjectQuery("document", "view", Subject("user", user))))))
 
