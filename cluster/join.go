@@ -48,6 +48,7 @@ func (j *joiner) run() {
 	check := voteCheck{began: time.Now(), isJoinChecked: len(j.cfg.Join) == 0}
 	var problem joinProblem
 	for {
+		leaderChanged := j.transport.LeaderChange().Changed()
 		if err := j.checkVoteStatus(&check); err != nil {
 			j.fail(err)
 			return
@@ -59,14 +60,37 @@ func (j *joiner) run() {
 		}
 		problem.log(j.log, j.transport.Stage(), err)
 		j.lastErr.Store(&err)
-		select {
-		case <-time.After(joinDelay(done && err == nil)):
-		case <-j.failed:
-			return
-		case <-j.ctx.Done():
+		if !j.pause(joinDelay(done && err == nil), leaderChanged) {
 			return
 		}
 	}
+}
+
+// pause waits for delay, and returns false if the node stops first. It ends early if the node loses its
+// leader after a removal, because the node's writes would wait in vain until the next joinStep stops it.
+func (j *joiner) pause(delay time.Duration, leaderChanged <-chan struct{}) bool {
+	elapsed := time.After(delay)
+	for {
+		select {
+		case <-elapsed:
+			return true
+		case <-leaderChanged:
+			leaderChanged = j.transport.LeaderChange().Changed()
+			if j.announced.Load() && !j.isConfigured() {
+				return true
+			}
+		case <-j.failed:
+			return false
+		case <-j.ctx.Done():
+			return false
+		}
+	}
+}
+
+// isConfigured reports whether this node is in the latest configuration that it has received.
+func (j *joiner) isConfigured() bool {
+	_, ok := j.member(j.cfg.NodeID)
+	return ok
 }
 
 // joinProblem tracks why a node is not a member yet, or cannot reach its
@@ -129,7 +153,7 @@ func (j *joiner) joinStep() (done bool, err error) {
 		if err := j.checkProposer(ctx, id.Plan); err != nil {
 			return false, err
 		}
-	case j.announced.Load() && j.reader.lastContact() < leaderLostAfter:
+	case j.announced.Load() && j.isConfigured() && j.reader.lastContact() < leaderLostAfter:
 		// The leader knows this node and is reachable, so there is nothing to announce.
 		return true, nil
 	}

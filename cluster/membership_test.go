@@ -168,6 +168,27 @@ func TestRemove_NodeEndsAndDoesNotComeBack(t *testing.T) {
 	})
 }
 
+// A removed node still receives requests, and its writes wait for a leader until it stops.
+func TestRemove_NodeStopsAsSoonAsItLosesItsLeader(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startAndJoin(t)
+		leader := l.leaderOf(t, ids...)
+		victim := followers(leader, ids)[0]
+		n := l.nodes[victim]
+		eventually(t, "the node has announced itself", n.joiner.announced.Load)
+		if err := l.nodes[leader].RemoveNode(t.Context(), victim, false); err != nil {
+			t.Fatal(err)
+		}
+		removed := time.Now()
+		<-n.Failed()
+		// A follower notices a silent leader within three heartbeat timeouts.
+		if took, limit := time.Since(removed), 3*n.Node.cfg.HeartbeatTimeout+2*joinInterval; took > limit || !errors.Is(n.Err(), ErrRemoved) {
+			t.Errorf("the node stopped after %v with %v, want ErrRemoved within %v", took, n.Err(), limit)
+		}
+		l.kill(victim)
+	})
+}
+
 // If a leader stops during a removal, the ID must remain usable and removable.
 func TestRemove_InterruptedLeavesTheIDFree(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
