@@ -63,7 +63,7 @@ var derivedKinds = []Kind{
 	{ProblemNoCopy, Critical, false},
 	{ProblemVoterMissing, Critical, true},
 	{ProblemNodeMissing, Warning, true},
-	{ProblemTwoVoters, Critical, false},
+	{ProblemTwoVoters, Critical, true},
 	{ProblemCatchingUp, Critical, true},
 	{ProblemStale, Critical, true},
 	{ProblemLagging, Warning, true},

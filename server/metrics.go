@@ -221,6 +221,11 @@ func (w metricWriter) raft(s cluster.Status) {
 	const members = "Members of the cluster, as the node sees it."
 	w.gauge("pemba_raft_members", members, float64(voters), "voter", "true")
 	w.gauge("pemba_raft_members", members, float64(len(s.Members)-voters), "voter", "false")
+	for _, m := range s.Members {
+		if m.Voter {
+			w.gauge("pemba_raft_voter_info", "1 for each voter, as the node sees it. The Helm chart's hook reads it.", 1, "node_id", m.ID)
+		}
+	}
 	w.gauge("pemba_raft_term", "Raft term.", float64(s.Term))
 	w.gauge("pemba_raft_commit_index", "Highest log index known to be committed.", float64(s.CommitIndex))
 	w.gauge("pemba_raft_last_log_index", "Highest index in the log.", float64(s.LastLogIndex))

@@ -103,6 +103,7 @@ func TestStrict_RefusesIgnoredInput(t *testing.T) {
 		"backup list . --s3-endpoint http://a":                           "the S3 endpoint has no effect",
 		"cluster upgrade-check --identity a":                             "--identity requires --backups",
 		"cluster status --wait=false --voters 3":                         "--voters requires --wait",
+		"cluster status --wait --alone":                                  "--wait cannot be used with --alone",
 	} {
 		var out strings.Builder
 		status := execute(t.Context(), &cli.Env{IO: &cli.IO{In: strings.NewReader("\n"), Out: &out, Err: &out}}, strings.Fields(line))

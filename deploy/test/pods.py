@@ -345,17 +345,20 @@ def check_chart():
     check_edges(pemba, while_down)
     check_sync(pemba)
 
-    machines["pemba-0"].stop()
-    is_upgraded, printed = helm("upgrade", "pemba", CHART, "--reuse-values", "--set", "podAnnotations.a=b")
-    assert not is_upgraded and "delete pod/pemba-0" in printed, printed
-    kubectl("delete", "job", "pemba-rollout-check", "--cascade=foreground")
-    start_all([pod for pod in pods if pod["metadata"]["name"] == "pemba-0"])
-    print("chart: an upgrade is refused while a voter is down", flush=True)
+    def check_refused(setting, advice):
+        is_upgraded, printed = helm("upgrade", "pemba", CHART, "--reuse-values", "--set", setting)
+        assert not is_upgraded and advice in printed, printed
+        kubectl("delete", "job", "pemba-rollout-check", "--cascade=foreground")
 
-    is_upgraded, printed = helm("upgrade", "pemba", CHART, "--reuse-values", "--set", "replicas=1")
-    assert not is_upgraded and "pemba cluster remove pemba-2" in printed, printed
-    kubectl("delete", "job", "pemba-rollout-check", "--cascade=foreground")
-    print("chart: scaling from three voters to one is refused", flush=True)
+    machines["pemba-0"].stop()
+    check_refused("podAnnotations.a=b", "delete pod/pemba-0")
+    start_all([pod for pod in pods if pod["metadata"]["name"] == "pemba-0"])
+    check_refused("replicas=1", "pemba cluster demote pemba-2")
+    pemba("cluster", "demote", "pemba-2")
+    check_refused("podAnnotations.a=b", "fewer than three voters")
+    check_refused("replicas=1", "1 of 2 voters without a pod")
+    pemba("cluster", "promote", "pemba-2")
+    print("chart: an upgrade is refused while a voter is down or demoted, and so is a scale-down that leaves a voter without a pod", flush=True)
 
     for pod in reversed(pods):
         machine = machines[pod["metadata"]["name"]]

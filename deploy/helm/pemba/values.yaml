@@ -21,7 +21,7 @@ image:
   # Names of image pull Secrets.
   pullSecrets: []
 
-# Number of voters. Run "pemba cluster remove" before you lower it. With a database: number of nodes.
+# Number of voters. Run "pemba cluster demote" before you lower it. With a database: number of nodes.
 replicas: 3
 # Number of nodes that serve reads and do not vote.
 nonvoters: 0
@@ -191,7 +191,7 @@ podSecurityContext:
   runAsGroup: 10001
   fsGroup: 10001
 
-# The hook that rejects an upgrade or rollback if it would stop a second voter.
+# The hook that rejects an upgrade or rollback if it could lose the quorum.
 rolloutCheck:
   enabled: true
   # In a service mesh, turn off sidecar injection here. A proxy that keeps running would keep the Job from completing.

@@ -4,12 +4,30 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/cluster"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 func TestHealthCriteria_CountsTheVoters(t *testing.T) {
 	if got, want := strings.Join(healthCriteria{voters: 3}.obstacles(healthyStatus()), "; "), "the number of voters is 0, not 3"; got != want {
 		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+// Every node replacement leaves two voters for a while, and a restart would then stop all writes.
+func TestHealthCriteria_WaitsWhileThereAreTwoVoters(t *testing.T) {
+	for voters, want := range map[int]string{1: "", 2: "two_voters", 3: ""} {
+		s := cluster.Status{Leader: "n1", Members: []cluster.Member{{ID: "nonvoter"}}}
+		for range voters {
+			s.Members = append(s.Members, cluster.Member{Voter: true})
+		}
+		r := healthyStatus()
+		for _, p := range cluster.RaftProblems(s) {
+			r.Problems = append(r.Problems, &pb.Problem{Cause: string(p.Cause), BlocksRestarts: p.BlocksRestarts})
+		}
+		if got := strings.Join(healthCriteria{}.obstacles(r), "; "); got != want {
+			t.Errorf("%d voters: got %q, want %q", voters, got, want)
+		}
 	}
 }
 

@@ -19,7 +19,10 @@ func newClusterChangeCommands(env *cli.Env) []*cobra.Command {
 		Short: "Remove a node from the cluster permanently",
 		Long: `Remove a node from the cluster permanently. Its data directory cannot be used again.
 To add the machine again, start it with a new directory, preferably with a new ID.
-The command fails if too few reachable voters would remain, unless --force is set.`,
+The command fails if too few reachable voters would remain, unless --force is set.
+
+Stop the node first. Otherwise it exits when it notices the removal, and its open requests
+fail. Every removal makes all edges and replicas reload their tenants.`,
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		_, err := changeMembers(ctx, s, pb.ClusterServiceClient.RemoveNode, &pb.RemoveNodeRequest{Id: args[0], Force: removeForce})

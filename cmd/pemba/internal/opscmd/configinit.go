@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/clusterconfig"
+	"github.com/pemba-authz/pemba/commitlog"
 )
 
 func newConfigInitCommand(stdio *cli.IO) *cobra.Command {
@@ -154,9 +155,13 @@ func printStart(w io.Writer, d *clusterconfig.Dir, nodes []clusterconfig.Node) {
 			"  sudo install -m 640 -g pemba pemba-config/* %s && rm -r pemba-config\n  sudo systemctl enable --now pemba\n",
 			clusterconfig.InstalledConfigDir)
 	}
-	fmt.Fprintf(w, "\nWait for the cluster:\n  export PEMBA_ADDR=%s PEMBA_TLS_CA=%s PEMBA_KEY_FILE=%s\n  pemba cluster status --wait --voters %d --timeout 1m\n",
+	flags := fmt.Sprintf("--voters %d", len(d.Plan().Nodes))
+	if len(d.Plan().Nodes) == 2 {
+		flags += " --ignore " + string(commitlog.ProblemTwoVoters)
+	}
+	fmt.Fprintf(w, "\nWait for the cluster:\n  export PEMBA_ADDR=%s PEMBA_TLS_CA=%s PEMBA_KEY_FILE=%s\n  pemba cluster status --wait %s --timeout 1m\n",
 		cli.ShellWord(strings.Join(d.Plan().ClientAddrs(), ",")),
-		shellPath(d, clusterconfig.AuthorityCertFile), shellPath(d, clusterconfig.AdminKeyFile), len(d.Plan().Nodes))
+		shellPath(d, clusterconfig.AuthorityCertFile), shellPath(d, clusterconfig.AdminKeyFile), flags)
 }
 
 func printRenewed(w io.Writer, d *clusterconfig.Dir) {

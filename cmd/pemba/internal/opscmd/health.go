@@ -85,22 +85,41 @@ const maxHealthBytes = 1000
 // getHealth requests a probe. It returns the text of the answer, or the reason why there is none, and
 // whether the probe has succeeded.
 func getHealth(ctx context.Context, url string) (text string, ok bool) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	page, err := getAdminPage(ctx, url)
 	if err != nil {
 		return err.Error(), false
 	}
+	return shortLine(page), true
+}
+
+// shortLine returns the beginning of a page as a single line.
+func shortLine(page string) string {
+	return cli.OneLine(strings.TrimSpace(page[:min(len(page), maxHealthBytes)]))
+}
+
+// getAdminPage returns a page from a node's admin port. If the status is not 200, the error has the text of the answer.
+func getAdminPage(ctx context.Context, url string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return "", err
+	}
 	request.Header.Set("User-Agent", cli.UserAgent())
-	// An empty Transport ignores proxies that the environment names.
-	client := &http.Client{Transport: &http.Transport{}}
+	// A Transport without Proxy ignores proxies that the environment names.
+	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	reply, err := client.Do(request)
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Sprintf("no answer from %s in time; the node is hung, or a firewall is dropping the connection", request.URL.Host), false
+		return "", fmt.Errorf("no answer from %s in time; the node is hung, or a firewall is dropping the connection", request.URL.Host)
 	}
 	if err != nil {
-		return fmt.Sprintf("no answer from %s (%v); the node is not running, or it uses a different --admin-addr", request.URL.Host, system.RootCause(err)), false
+		return "", fmt.Errorf("no answer from %s (%w); the node is not running, or it uses a different --admin-addr", request.URL.Host, system.RootCause(err))
 	}
 	defer reply.Body.Close()
-	// An error is ignored, because the status code is enough for the result.
-	body, _ := io.ReadAll(io.LimitReader(reply.Body, maxHealthBytes))
-	return cmp.Or(cli.OneLine(strings.TrimSpace(string(body))), reply.Status), reply.StatusCode == http.StatusOK
+	body, err := io.ReadAll(reply.Body)
+	if err != nil {
+		return "", fmt.Errorf("read the answer from %s: %w", request.URL.Host, err)
+	}
+	if reply.StatusCode != http.StatusOK {
+		return "", errors.New(cmp.Or(shortLine(string(body)), reply.Status))
+	}
+	return string(body), nil
 }

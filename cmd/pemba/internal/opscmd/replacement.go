@@ -19,7 +19,7 @@ const memberSteps = `To replace node {id}:
 1. Run "pemba cluster status". It must show a leader, and a healthy majority of the voters.
    If most voters are lost, or this is the only one, do not continue. Run
    "pemba cluster recover" on another node, or restore a backup.
-2. Remove this node:
+2. Remove this node. All edges and replicas then reload their tenants.
      pemba cluster remove {id}
 3. Move its data aside, and start it again.{join}
    With systemd, run as root:
@@ -30,7 +30,7 @@ const memberSteps = `To replace node {id}:
      volume=$(kubectl get pvc data-{id} -o 'jsonpath={.spec.volumeName}')
      kubectl patch pv $volume -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'
      kubectl delete pvc/data-{id} pod/{id}
-4. Wait until "pemba cluster status --wait" lists {id} again.
+4. Before you restart another node, wait until "pemba cluster status --wait" succeeds and lists {id}.
 The section "Replace a node" of the runbook says more.`
 
 // joinWarning belongs into memberSteps if the node has no --join.

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -23,23 +25,24 @@ type rollout struct {
 	// from and to are the states before and after the change, as REPLICAS/CHECKSUM.
 	from, to string
 	timeout  time.Duration
-	// probe asks the pod with the given host name whether it is ready.
-	probe func(ctx context.Context, host string) (text string, ok bool)
+	// probe examines the pod with the given host name, as readVoters does.
+	probe func(ctx context.Context, host string) (voters []string, err error)
 }
 
 func newRolloutCheckCommand(stdio *cli.IO) *cobra.Command {
-	r := rollout{probe: func(ctx context.Context, host string) (string, bool) {
+	r := rollout{probe: func(ctx context.Context, host string) ([]string, error) {
 		_, port, _ := net.SplitHostPort(defaultAdminAddr) // the constant is valid
-		return getHealth(ctx, "http://"+net.JoinHostPort(host, port)+"/readyz")
+		return readVoters(ctx, net.JoinHostPort(host, port))
 	}}
 	cmd := &cobra.Command{
 		Use:   "rollout-check",
-		Short: "Reject a Helm chart change that would stop a second voter",
-		Long: `The Helm chart runs this command before each upgrade and rollback. When the pod template
-changes, Kubernetes first stops the pod with the highest number, even if another one is
-down. The command therefore checks the other pods' readiness on their admin ports. If one
-is not, it prints how to complete the change safely, and the exit code is 1. It also
-rejects scaling down to half of the voters or fewer, such as from three to one.`,
+		Short: "Reject a Helm chart change that could lose the quorum",
+		Long: `The Helm chart runs this command before each upgrade and rollback. It asks the pods' admin
+ports whether they are ready, and which nodes are voters. It rejects a change that would
+leave a voter without a pod. When the pod template changes, Kubernetes first stops the pod
+with the highest number, even if another one is down. So the command also rejects that
+change unless the other pods are ready and there are at least three voters. It then prints
+how to proceed, and the exit code is 1. A single node can always be restarted.`,
 		Example: `  pemba cluster rollout-check --namespace authz --statefulset pemba \
       --domain pemba-voters.authz.svc.cluster.local --old-state 3/1f0c --new-state 3/9a4e`,
 		Args: cli.ExactArgs(0),
@@ -62,33 +65,32 @@ func parseRolloutState(text string) (replicas int, checksum string, ok bool) {
 	return replicas, checksum, err == nil && replicas >= 0 && checksum != ""
 }
 
-// check returns the exit status 1 if the rollout would stop a voter while another one is not ready, or
-// would leave the remaining voters without a quorum. Scaling to zero is a deliberate shutdown.
+// check returns the exit status 1 if the rollout is still unsafe after r.timeout. Scaling to zero is a
+// deliberate shutdown.
 func (r *rollout) check(ctx context.Context, out io.Writer) error {
 	after, newSum, ok := parseRolloutState(r.to)
 	if !ok {
 		return errors.New("--new-state: expected REPLICAS/CHECKSUM")
 	}
 	before, oldSum, exists := parseRolloutState(r.from)
-	if exists && after > 0 && after <= before/2 {
-		r.explainLostQuorum(out, before, after)
-		return cli.ExitStatus(cli.ExitNo)
-	}
-	if !exists || oldSum == newSum {
-		cli.Println(out, cli.Good.Text("the change restarts no voter"))
+	change := podChange{kept: min(before, after), after: after, shrinks: after < before, restarts: oldSum != newSum}
+	if !exists || change.kept == 0 || !change.shrinks && !change.restarts {
+		cli.Println(out, cli.Good.Text("the change needs no check"))
 		return nil
 	}
-	// The last pod is replaced first, and Kubernetes waits for it. So it may be down.
-	others := max(min(before, after)-1, 0)
 	end := time.Now().Add(r.timeout)
 	for {
-		down, reasons := r.findUnready(ctx, others)
-		if len(down) == 0 {
-			cli.Println(out, cli.Good.Text("the change stops one voter at a time"))
+		danger, advice := r.findDanger(change, r.probePods(ctx, change.kept))
+		switch {
+		case danger == "" && change.kept == 1 && change.restarts:
+			cli.Println(out, cli.Caution.Text("the change restarts the only voter"))
 			return nil
-		}
-		if !time.Now().Before(end) {
-			r.explain(out, down, reasons)
+		case danger == "":
+			cli.Println(out, cli.Good.Text("the change keeps the quorum"))
+			return nil
+		case !time.Now().Before(end):
+			cli.Println(out, cli.Bad.Text(danger+", so nothing was changed."))
+			fmt.Fprint(out, advice)
 			return cli.ExitStatus(cli.ExitNo)
 		}
 		if !wait.Sleep(ctx, time.Second) {
@@ -97,52 +99,158 @@ func (r *rollout) check(ctx context.Context, out io.Writer) error {
 	}
 }
 
-// findUnready returns those of the first count pods that are not ready, and why.
-func (r *rollout) findUnready(ctx context.Context, count int) (pods, reasons []string) {
+// A podChange says what a rollout does to the pods.
+type podChange struct {
+	// kept is the number of pods that exist both before and after the change.
+	kept int
+	// after is the number of pods after the change.
+	after int
+	// shrinks says that pods are deleted, and restarts that the kept ones are replaced.
+	shrinks, restarts bool
+}
+
+// A podReport is the result of probing a pod.
+type podReport struct {
+	name string
+	// voters holds the IDs of the cluster's voters, as this pod sees them. A node's ID is the name of its pod.
+	voters []string
+	// err says why the pod is not ready. If it is set, voters is empty.
+	err error
+}
+
+// findDanger returns why a change is unsafe and what to do instead, or empty strings if it is safe. pods
+// describes the kept pods.
+func (r *rollout) findDanger(change podChange, pods []podReport) (danger, advice string) {
+	// The pods can disagree for a moment after a membership change, so the change must be safe in each one's view.
+	ready := slices.DeleteFunc(slices.Clone(pods), func(p podReport) bool { return p.err != nil })
+	if len(ready) == 0 && (change.shrinks || len(pods) > 1) {
+		return "The voters cannot be counted because no node is ready", r.adviseWithoutNodes(change, pods)
+	}
+	futurePods := r.podNames(change.after)
+	for _, p := range ready {
+		stranded := slices.DeleteFunc(slices.Clone(p.voters), func(id string) bool { return slices.Contains(futurePods, id) })
+		if len(stranded) > 0 {
+			return fmt.Sprintf("This change would leave %d of %d voters without a pod", len(stranded), len(p.voters)), adviseShrinking(stranded)
+		}
+	}
+	if !change.restarts || len(pods) == 1 {
+		return "", ""
+	}
+	// The last pod is replaced first, and Kubernetes waits for it. So it may be down.
+	down := slices.DeleteFunc(slices.Clone(pods[:len(pods)-1]), func(p podReport) bool { return p.err == nil })
+	if len(down) > 0 {
+		return "This change would stop a second voter", listReasons(down) + r.adviseRepair(down)
+	}
+	const minVotersForRestart = 3
+	for _, p := range ready {
+		if len(p.voters) >= minVotersForRestart {
+			continue
+		}
+		advice = "\nFinish replacing the missing voter, or use \"pemba cluster promote\". Then try again.\n"
+		if last := pods[len(pods)-1:]; last[0].err != nil {
+			advice += listReasons(last) + r.adviseRepair(last)
+		}
+		return fmt.Sprintf("With fewer than three voters (%s), a restart would lose the quorum", strings.Join(p.voters, ", ")), advice
+	}
+	return "", ""
+}
+
+// podNames returns the names of the first count pods.
+func (r *rollout) podNames(count int) []string {
+	names := make([]string, count)
+	for i := range names {
+		names[i] = fmt.Sprintf("%s-%d", r.statefulSet, i)
+	}
+	return names
+}
+
+// probePods probes the first count pods.
+func (r *rollout) probePods(ctx context.Context, count int) []podReport {
 	const probeTimeout = 3 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	name := func(i int) string { return fmt.Sprintf("%s-%d", r.statefulSet, i) }
-	texts, isReady := make([]string, count), make([]bool, count)
+	pods := make([]podReport, count)
 	var wg sync.WaitGroup
-	for i := range count {
-		wg.Go(func() { texts[i], isReady[i] = r.probe(ctx, name(i)+"."+r.domain) })
+	for i, name := range r.podNames(count) {
+		wg.Go(func() {
+			voters, err := r.probe(ctx, name+"."+r.domain)
+			pods[i] = podReport{name: name, voters: voters, err: err}
+		})
 	}
 	wg.Wait()
-	for i := range count {
-		if !isReady[i] {
-			pods = append(pods, name(i))
-			reasons = append(reasons, name(i)+": "+texts[i])
-		}
-	}
-	return pods, reasons
+	return pods
 }
 
-// explainLostQuorum prints the commands that shrink the cluster safely.
-func (r *rollout) explainLostQuorum(out io.Writer, before, after int) {
-	cli.Print(out, cli.Bad.Text(fmt.Sprintf("Scaling from %d voters to %d would lose the quorum, so nothing was changed.", before, after)))
-	fmt.Fprint(out, "\nTo shrink the cluster, remove the other voters first:\n\n")
-	for i := before - 1; i >= after; i-- {
-		fmt.Fprintf(out, "  pemba cluster remove %s-%d\n", r.statefulSet, i)
+var voterMetric = regexp.MustCompile(`(?m)^pemba_raft_voter_info\{node_id="(.*)"\} 1$`)
+
+// readVoters returns the IDs of the voters that the node with the given admin address knows. It returns an
+// error if the node is not ready, because its membership may then be out of date. It reads the metrics,
+// which need no key.
+func readVoters(ctx context.Context, adminAddr string) (voters []string, err error) {
+	if text, isReady := getHealth(ctx, "http://"+adminAddr+"/readyz"); !isReady {
+		return nil, errors.New(text)
 	}
-	fmt.Fprint(out, "\nWhen \"pemba cluster status\" no longer lists them, rerun your helm command with --no-hooks.\n")
+	metrics, err := getAdminPage(ctx, "http://"+adminAddr+"/metrics")
+	if err != nil {
+		return nil, err
+	}
+	for _, match := range voterMetric.FindAllStringSubmatch(metrics, -1) {
+		voters = append(voters, match[1])
+	}
+	if len(voters) == 0 {
+		return nil, errors.New("its metrics list no voters")
+	}
+	return voters, nil
 }
 
-// explain prints the commands that replace the pods in down before any other.
-func (r *rollout) explain(out io.Writer, down, reasons []string) {
-	kubectl, pods := "kubectl -n "+r.namespace, "pod/"+strings.Join(down, " pod/")
+// listReasons says why the pods in down are not ready.
+func listReasons(down []podReport) string {
+	text := "\nThese pods are not ready:\n\n"
+	for _, p := range down {
+		text += fmt.Sprintf("  %s: %v\n", p.name, p.err)
+	}
+	return text
+}
+
+// adviseShrinking returns the commands that take voters out of the cluster. A node is removed only after its pod
+// has stopped, because the requests that a running node has accepted would fail.
+func adviseShrinking(voters []string) string {
+	var demotions, removals string
+	for _, id := range slices.Backward(voters) {
+		demotions += "  pemba cluster demote " + id + "\n"
+		removals += "  pemba cluster remove " + id + "\n"
+	}
+	return "\nTo shrink the cluster, run:\n\n" + demotions + "  # Rerun your helm command, and wait until these nodes have stopped.\n" + removals
+}
+
+// adviseWithoutNodes says what to do if none of the pods is ready.
+func (r *rollout) adviseWithoutNodes(change podChange, pods []podReport) string {
+	advice := listReasons(pods) + `
+If "pemba cluster status --wait" succeeds, a network policy or a service mesh is blocking this check.
+Make sure that every voter in its output keeps its pod, and rerun your helm command with --no-hooks.
+Otherwise, see "No leader" in the runbook.
+`
+	if change.shrinks {
+		return advice + "Lower replicas only after the cluster is healthy again.\n"
+	}
+	return advice + r.adviseRepair(pods[:len(pods)-1])
+}
+
+// adviseRepair returns the commands that replace the pods in down before any other.
+func (r *rollout) adviseRepair(down []podReport) string {
+	var names []string
+	for _, p := range down {
+		names = append(names, "pod/"+p.name)
+	}
+	kubectl := "kubectl -n " + r.namespace
 	patch := fmt.Sprintf("%s patch statefulset %s -p", kubectl, r.statefulSet)
-	cli.Print(out, cli.Bad.Text("This change would stop a second voter, so nothing was changed."))
-	fmt.Fprintf(out, ` These voters are not ready:
+	return fmt.Sprintf(`
+Repair the pods and try again. If this change is the repair, give it to them first:
 
-  %[1]s
-
-Repair them and try again. If this change is the repair, give it to them first:
-
-  %[2]s '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
+  %[1]s '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}'
   # Rerun your helm command with --no-hooks, and without waiting for the pods.
-  %[3]s delete %[4]s --ignore-not-found
-  until %[3]s wait %[4]s --for=condition=Ready; do sleep 5; done
-  %[2]s '{"spec":{"updateStrategy":{"type":"RollingUpdate"}}}'
-`, strings.Join(reasons, "\n  "), patch, kubectl, pods)
+  %[2]s delete %[3]s --ignore-not-found
+  until %[2]s wait %[3]s --for=condition=Ready; do sleep 5; done
+  %[1]s '{"spec":{"updateStrategy":{"type":"RollingUpdate"}}}'
+`, patch, kubectl, strings.Join(names, " "))
 }

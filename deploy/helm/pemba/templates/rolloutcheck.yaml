@@ -1,7 +1,7 @@
 {{- /*
 An update of a StatefulSet ignores the disruption budget, and stops the last pod even if another one is down. So a hook
 checks first. It runs before Helm changes the ConfigMap, which thus tells it what is running, also before a rollback.
-The hook also rejects scaling down to a minority of the voters, so it is needed with one replica, too.
+The hook also rejects a change that would leave a voter without a pod, so it is needed with one replica, too.
 */}}
 {{- $name := include "pemba.name" . }}
 {{- $v := .Values }}
