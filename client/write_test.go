@@ -193,7 +193,6 @@ func TestWrite_ARefusalIsNotRepeated(t *testing.T) {
 	w.same(t, 1)
 }
 
-// An interrupted call may have deleted more than it reported, so a second one could exceed the limit.
 func TestWrite_KeepsAnIDThatMayHaveBeenUsed(t *testing.T) {
 	lost, refused := status.Error(codes.Unavailable, "the connection is lost"), timeRefusal(time.Now().Add(time.Hour))
 	for name, tc := range map[string]struct {
