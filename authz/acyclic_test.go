@@ -113,7 +113,7 @@ definition box {
 		}
 	}
 	question := Question{Object: tuple.Object{Type: "box", ID: "b"}, Subject: tuple.Subject{Type: "user", ID: "ida"}}
-	listed := harness.Must(w.openFor(t.Context()).ListPermissions(t.Context(), CheckRequest{Question: question})).Permissions
+	listed := harness.Must(w.openFor(t.Context()).ListPermissions(t.Context(), CheckRequest{Question: question}, Include{})).Permissions
 	if len(listed) != 1 {
 		t.Errorf("got %s, want only open", fmt.Sprint(listed))
 	}

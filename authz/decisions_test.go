@@ -162,7 +162,7 @@ func TestDecisionLog_RecordsListsThatGetNoView(t *testing.T) {
 		"ListSubjects": func(s *Service) (any, error) {
 			return s.ListSubjects(t.Context(), "absent", ListSubjectsRequest{})
 		},
-		"ListPermissions": func(s *Service) (any, error) { return s.ListPermissions(t.Context(), "absent", check) },
+		"ListPermissions": func(s *Service) (any, error) { return s.ListPermissions(t.Context(), "absent", check, Include{}) },
 		"ListActions":     func(s *Service) (any, error) { return s.ListActions(t.Context(), "absent", check, "") },
 	} {
 		var out strings.Builder

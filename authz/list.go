@@ -25,7 +25,8 @@ type ListObjectsRequest struct {
 	// Limit is the maximum number of results. Zero means no limit.
 	Limit int
 	// Cursor continues an earlier answer to the same request.
-	Cursor string
+	Cursor  string
+	Include Include
 }
 
 // A ListSubjectsRequest asks for the subjects that have a permission on an object. The fields that
@@ -43,9 +44,7 @@ type ListSubjectsRequest struct {
 	Prefix         string
 	Limit          int
 	Cursor         string
-	// Exceptions marks the subjects that are excepted from a listed wildcard, as described at
-	// graph.SubjectsQuestion. It cannot be combined with a cursor.
-	Exceptions bool
+	Include        Include
 }
 
 // Listed is one result of a list. Its Err is an *Error if the result could not be decided.
@@ -56,15 +55,18 @@ type Listed = graph.Listed
 type List struct {
 	Token string
 	Time  int64
+	// Omitted describes the conditional results that Each has left out so far.
+	Omitted Omitted
 
-	page  *page
-	task  *task
-	limit int
+	page    *page
+	task    *task
+	limit   int
+	include Include
 	// walk evaluates the question, and yields the results after the position skip.
 	walk func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error)
 	// noIDs is set by Count, which does not need the IDs of the results.
 	noIDs bool
-	// position is the position after the last result that was yielded.
+	// position is the position after the last result that was yielded or omitted.
 	position uint64
 	// choices are those that the walk has made up to position. The cursor carries them.
 	choices graph.Choices
@@ -80,7 +82,7 @@ type List struct {
 	entry  decisionlog.Entry
 }
 
-// ListObjects returns the objects for which Check would not answer "denied".
+// ListObjects returns the objects for which Check would answer "allowed", and those that r.Include adds.
 func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List, error) {
 	d := newDigest("objects")
 	subject := r.Subject
@@ -88,7 +90,7 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 		// UnnamedID differs between nodes, but a cursor must be valid on all of them.
 		subject.ID = tuple.Wildcard
 	}
-	d.add(tn.name.shown, r.Type, r.Permission, subject.String(), r.Prefix)
+	d.add(tn.name.shown, r.Type, r.Permission, subject.String(), r.Prefix, r.Include.digestText())
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
@@ -100,7 +102,7 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 		l.origin.recordList(ctx, &l.entry, err)
 		return nil, err
 	}
-	l.limit = r.Limit
+	l.limit, l.include = r.Limit, r.Include
 	q := graph.ObjectsQuestion{
 		Type: r.Type, Permission: r.Permission, Subjects: []tuple.Subject{r.Subject},
 		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: tn.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
@@ -119,10 +121,10 @@ func (r *ListObjectsRequest) entry() decisionlog.Entry {
 	return decisionlog.Entry{List: "objects", Type: r.Type, Permission: r.Permission, Subject: r.Subject, Context: r.Context, Contextual: r.Contextual}
 }
 
-// ListSubjects returns the subjects for which Check would not answer "denied".
+// ListSubjects returns the subjects for which Check would answer "allowed", and those that r.Include adds.
 func (tn *Tenant) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*List, error) {
 	d := newDigest("subjects")
-	d.add(tn.name.shown, r.Object.String(), r.Permission, r.Type, r.Relation, r.Prefix)
+	d.add(tn.name.shown, r.Object.String(), r.Permission, r.Type, r.Relation, r.Prefix, r.Include.digestText())
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
@@ -130,9 +132,9 @@ func (tn *Tenant) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	if err != nil {
 		return nil, err
 	}
-	l.limit = r.Limit
+	l.limit, l.include = r.Limit, r.Include
 	q := graph.SubjectsQuestion{
-		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation, Exceptions: r.Exceptions,
+		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation, Exceptions: true, AttachExceptions: !r.Include.Denied,
 		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: tn.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
@@ -209,17 +211,28 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 	remaining := l.limit
 	// stopped says that the walk ended early, and isAbandoned says that yield ended it.
 	var stopped, isAbandoned bool
+	var failure *Error
 	err := l.walkPage(ctx, func(r Listed) bool {
-		if l.limit > 0 && remaining == 0 {
+		isOmitted := l.include.omits(r.Decision, r.Err)
+		if l.limit > 0 && remaining == 0 && !isOmitted {
 			// The page is full, and r shows that there is another.
 			stopped = true
 			return false
 		}
-		remaining--
+		if r.Err != nil && !l.include.Errors {
+			failure = resultError(ctx, r.ID, r.Err)
+			return false
+		}
+		// The cursor also moves past omitted results, so that only one page counts them.
 		l.position = r.Position
 		if r.Choices != l.choices {
 			l.choices, l.cursors = r.Choices, listCursors{}
 		}
+		if isOmitted {
+			l.Omitted.add(r.Missing)
+			return true
+		}
+		remaining--
 		if r.Err != nil {
 			r.Err = questionErrorFor(ctx, r.Err)
 		}
@@ -228,7 +241,9 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 		stopped = isAbandoned
 		return !stopped
 	})
-	if err != nil {
+	if failure != nil {
+		err = failure
+	} else if err != nil {
 		err = listError(ctx, err)
 	}
 	// A replica that abandons a list asks the cluster instead, and the cluster records it.

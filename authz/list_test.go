@@ -116,29 +116,6 @@ func TestCursor_IsBoundToItsRequestAndTenant(t *testing.T) {
 	}
 }
 
-func TestListSubjects_WithWildcardAndExceptions(t *testing.T) {
-	w := newWorld(t)
-	w.touch("doc:a#viewer@user:*", "doc:a#banned@user:bob", "doc:a#viewer@user:ann", `doc:b#viewer@user:eve[near:{"most":3}]`)
-	got := map[string]string{}
-	for _, object := range []string{"doc:a", "doc:b"} {
-		o, _ := tuple.ParseObject(object)
-		l, err := w.ListSubjects(t.Context(), w.name, ListSubjectsRequest{Object: o, Permission: "view", Type: "user"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := l.Each(t.Context(), func(x Listed) bool {
-			got[object+" "+x.ID] = strings.TrimSpace(x.Decision.String() + " " + strings.Join(x.Missing, " "))
-			return true
-		}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want := map[string]string{"doc:a *": "allowed", "doc:a bob": "denied", "doc:a ann": "allowed", "doc:b eve": "conditional distance"}
-	if diff := cmp.Diff(want, got); diff != "" {
-		t.Error(diff)
-	}
-}
-
 func TestRead_PagesAreOneRead(t *testing.T) {
 	w := newWorld(t)
 	var texts []string
@@ -274,7 +251,7 @@ func TestCount_IsThatOfTheList(t *testing.T) {
 	for _, limit := range []int{0, 10, 64} {
 		for prefix, want := range map[string]ListCount{"": {Results: 64, Conditional: 1}, "1": {Results: 7}, "n": {Results: 1, Conditional: 1}} {
 			r := objectsOf("user:ann")
-			r.Limit, r.Prefix = limit, prefix
+			r.Limit, r.Prefix, r.Include.Conditional = limit, prefix, true
 			var got ListCount
 			for more := true; more; more = r.Cursor != "" {
 				l, err := w.ListObjects(t.Context(), w.name, r)
@@ -303,7 +280,7 @@ func TestCount_ReportsExceptionsFromWildcards(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := l.Count(t.Context()); err != nil || got != (ListCount{Results: 3, Excepted: 1}) {
+	if got, err := l.Count(t.Context()); err != nil || got != (ListCount{Results: 2, Excluded: 1}) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }

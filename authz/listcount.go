@@ -6,24 +6,23 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 )
 
-// A ListCount counts the results of a list. The other counts are part of Results.
+// A ListCount counts the results of a list. Conditional and Undecided are part of Results.
 type ListCount struct {
 	Results     int64
 	Conditional int64
-	Excepted    int64 // exceptions from a listed wildcard
 	Undecided   int64 // results with an error
+	Excluded    int64 // exceptions to a listed wildcard
 }
 
 // Add counts the result r.
 func (c *ListCount) Add(r *Listed) {
 	c.Results++
+	c.Excluded += int64(len(r.Excluded))
 	switch {
 	case r.Err != nil:
 		c.Undecided++
 	case r.Decision == graph.Conditional:
 		c.Conditional++
-	case r.Decision == graph.Denied:
-		c.Excepted++
 	}
 }
 

@@ -20,13 +20,14 @@ type ListedPermission struct {
 // A PermissionsAnswer lists the permissions that a subject has on an object, in the schema's order.
 type PermissionsAnswer struct {
 	Permissions []ListedPermission
+	Omitted     Omitted
 	Token       string
 	Time        int64
 }
 
 // ListPermissions answers r for every public permission of the object's type, or for every relation if
-// it has no permissions. r.Permission is ignored.
-func (tn *Tenant) ListPermissions(ctx context.Context, r CheckRequest) (*PermissionsAnswer, error) {
+// it has no permissions. It returns the allowed ones, and those that include adds. r.Permission is ignored.
+func (tn *Tenant) ListPermissions(ctx context.Context, r CheckRequest, include Include) (*PermissionsAnswer, error) {
 	ev, err := tn.permissionsEvaluator(ctx, &r)
 	if err != nil {
 		return nil, err
@@ -38,7 +39,7 @@ func (tn *Tenant) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 		return nil, ev.Validate(ctx, &r.Question, r.Contextual)
 	}
 	names := ev.graph.Schema().Permissions(definition)
-	results := ev.checkPermissions(ctx, r.Question, names, r.Contextual)
+	results := ev.checkPermissions(ctx, r.Question, names, r.Contextual, include)
 	if ctx.Err() != nil {
 		return nil, contextError(context.Cause(ctx))
 	}
@@ -50,7 +51,16 @@ func (tn *Tenant) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 		// Every permission fails as invalid, so the fault is in the request.
 		return nil, results[0].Err
 	}
-	out.Permissions = withoutDenied(names, results)
+	for _, p := range withoutDenied(names, results) {
+		switch {
+		case p.Err != nil && !include.Errors:
+			return nil, resultError(ctx, p.Name, p.Err)
+		case include.omits(p.Decision, p.Err):
+			out.Omitted.add(p.Missing)
+		default:
+			out.Permissions = append(out.Permissions, p)
+		}
+	}
 	return out, nil
 }
 
@@ -74,7 +84,7 @@ func (tn *Tenant) ListActions(ctx context.Context, r CheckRequest, after string)
 		}
 		names = names[last+1:]
 	}
-	results := ev.checkPermissions(ctx, r.Question, names, r.Contextual)
+	results := ev.checkPermissions(ctx, r.Question, names, r.Contextual, IncludeAll)
 	if ctx.Err() != nil {
 		return nil, contextError(context.Cause(ctx))
 	}
@@ -138,7 +148,7 @@ func permissionsEntry(q *Question, contextual []tuple.Tuple) decisionlog.Entry {
 
 // checkPermissions answers q once for each of the permissions. The decision log gets one line for
 // the whole list, and the answers are not counted as checks.
-func (ev *Evaluator) checkPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple) []BatchResult {
+func (ev *Evaluator) checkPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple, include Include) []BatchResult {
 	questions := slices.Repeat([]Question{q}, len(permissions))
 	results := make([]BatchResult, len(permissions))
 	for i, name := range permissions {
@@ -151,7 +161,7 @@ func (ev *Evaluator) checkPermissions(ctx context.Context, q Question, permissio
 		e.Reads += r.Reads
 		if r.Err != nil {
 			err = r.Err
-		} else if r.Decision != Denied {
+		} else if r.Decision != Denied && !include.omits(r.Decision, nil) {
 			e.Count++
 		}
 	}

@@ -74,13 +74,13 @@ func (s *Service) RowFilter(ctx context.Context, tenant string, r RowFilterReque
 }
 
 // ListPermissions finds a tenant and calls Tenant.ListPermissions.
-func (s *Service) ListPermissions(ctx context.Context, tenant string, r CheckRequest) (*PermissionsAnswer, error) {
+func (s *Service) ListPermissions(ctx context.Context, tenant string, r CheckRequest, include Include) (*PermissionsAnswer, error) {
 	tn, err := s.Tenant(ctx, tenant)
 	if err != nil {
 		s.unanswered(tenant, r.Consistency).recordList(ctx, new(permissionsEntry(&r.Question, r.Contextual)), err)
 		return nil, err
 	}
-	return tn.ListPermissions(ctx, r)
+	return tn.ListPermissions(ctx, r, include)
 }
 
 // ListActions finds a tenant and calls Tenant.ListActions.

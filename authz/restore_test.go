@@ -84,7 +84,7 @@ func (w *world) questions(tenant string) map[string]string {
 			_, err := w.Check(ctx, tenant, r)
 			return err
 		},
-		"permissions": func() error { _, err := w.ListPermissions(ctx, tenant, check); return err },
+		"permissions": func() error { _, err := w.ListPermissions(ctx, tenant, check, Include{}); return err },
 		"watch":       func() error { _, err := w.Watch(ctx, tenant, WatchRequest{}); return err },
 		"import":      func() error { _, err := w.Import(ctx, ann, tenant, ImportRequest{}); return err },
 		"create":      func() error { _, err := w.CreateTenant(ctx, ann, tenant); return err },

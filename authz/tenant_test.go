@@ -140,7 +140,7 @@ func TestOpen_FailureIsRecordedForEveryQuestion(t *testing.T) {
 	wantFailure(s.ListObjects(ctx, "shop", ListObjectsRequest{}))
 	wantFailure(s.ListSubjects(ctx, "shop", ListSubjectsRequest{}))
 	wantFailure(s.RowFilter(ctx, "shop", RowFilterRequest{}))
-	wantFailure(s.ListPermissions(ctx, "shop", check))
+	wantFailure(s.ListPermissions(ctx, "shop", check, Include{}))
 	wantFailure(s.ListActions(ctx, "shop", check, ""))
 	harness.NoError(t, log.Close())
 	if logged, counted := strings.Count(out.String(), `"shop"`), s.Checks()["error"]; logged != 10 || counted != 5 {

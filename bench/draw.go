@@ -292,22 +292,31 @@ func (w *drawing) subjectTypes(ctx context.Context) (types []string, err error) 
 func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, err error) {
 	stream, err := pb.NewPermissionServiceClient(w.Conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
 		Tenant: w.Tenant, Object: &pb.Object{Type: w.Type, Id: object}, Permission: w.Permission, SubjectType: typ, Limit: drawSubjects,
+		IncludeConditional: true, IncludeErrors: true,
 	})
 	if err != nil {
 		return 0, err
 	}
 	hasWildcard := false
+	var excluded []string
 	err = receiveWhile(stream, func(m *pb.ListSubjectsResponse) bool {
 		for _, s := range m.GetSubjects() {
 			n++
 			if s.GetId() == "*" {
-				hasWildcard = true
+				hasWildcard, excluded = true, s.GetExcludedIds()
 			} else {
 				w.add(w.question(object, tuple.Subject{Type: typ, ID: s.GetId()}), s.GetDecision())
 			}
 		}
 		return true
 	})
+	for _, id := range excluded {
+		// An exception that is conditional has also been listed.
+		if q := w.question(object, tuple.Subject{Type: typ, ID: id}); n < drawSubjects && !w.seen[q] {
+			n++
+			w.add(q, pb.Decision_DECISION_DENIED)
+		}
+	}
 	w.spent += 1 + float64(n)/resultsPerCheck
 	w.isListed[w.question(object, tuple.Subject{Type: typ})] = n < drawSubjects && !hasWildcard
 	return n, err

@@ -51,6 +51,7 @@ func (r *listRequest) read(ctx context.Context) error {
 		stream, err := r.client.ListObjects(ctx, &pb.ListObjectsRequest{
 			Tenant: r.load.Tenant, Type: q.Object.Type, Permission: q.Permission, Subject: tuplepb.Subject(q.Subject),
 			ContextJson: q.context(), ContextualTuples: q.contextualTuples(), Consistency: r.load.Consistency,
+			IncludeConditional: true, IncludeErrors: true,
 		})
 		if err != nil {
 			return err
@@ -61,6 +62,7 @@ func (r *listRequest) read(ctx context.Context) error {
 		Tenant: r.load.Tenant, Object: &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
 		Permission: q.Permission, SubjectType: q.Subject.Type, SubjectRelation: q.Subject.Relation,
 		ContextJson: q.context(), ContextualTuples: q.contextualTuples(), Consistency: r.load.Consistency,
+		IncludeConditional: true, IncludeErrors: true,
 	})
 	if err != nil {
 		return err

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"slices"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/client/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -24,6 +26,21 @@ type Page struct {
 	Cursor string
 	// Time is the time against which the expiry of tuples was evaluated. ReadTuples leaves it zero.
 	Time time.Time
+	// Omitted counts the conditional results that were left out because IncludeConditional was not set.
+	Omitted int
+	// Missing names the caveat parameters that the omitted results depend on, sorted.
+	Missing []string
+}
+
+// after returns p with the omitted results of an earlier stream of the same list.
+func (p Page) after(earlier Page) Page {
+	if earlier.Omitted > 0 {
+		p.Omitted += earlier.Omitted
+		p.Missing = slices.Concat(p.Missing, earlier.Missing)
+		slices.Sort(p.Missing)
+		p.Missing = slices.Compact(p.Missing)
+	}
+	return p
 }
 
 // A ListObjectsRequest asks for the objects of a Type on which a Subject has a Permission. Tenant,
@@ -39,6 +56,11 @@ type ListObjectsRequest struct {
 	Contextual     []tuple.Tuple
 	ContextualOnly string
 	Consistency    Consistency
+	// IncludeConditional also yields the results whose decision is Conditional. Test each Decision if you set it.
+	IncludeConditional bool
+	// IncludeErrors yields a result that cannot be evaluated with its Err, instead of failing the list.
+	// Test each Decision if you set it.
+	IncludeErrors bool
 	// Limit is the maximum number of results. If it is 0, there is no limit.
 	Limit int
 	// Cursor is the Page.Cursor of an earlier page of the same request. The list then continues at that
@@ -58,11 +80,14 @@ type ListSubjectsRequest struct {
 	// SubjectRelation, if set, lists sets of subjects instead of single subjects. For example, "member"
 	// finds group:eng#member.
 	SubjectRelation string
-	// IDPrefix restricts the list to the IDs that begin with it.
+	// IDPrefix restricts the list to the IDs that begin with it. It applies neither to the wildcard nor
+	// to its exceptions.
 	IDPrefix    string
 	Context     map[string]any
 	Contextual  []tuple.Tuple
 	Consistency Consistency
+	// IncludeConditional and IncludeErrors have the same meaning as in a [ListObjectsRequest].
+	IncludeConditional, IncludeErrors bool
 	// Limit is the maximum number of results. If it is 0, there is no limit.
 	Limit int
 	// Cursor is the Page.Cursor of an earlier page of the same request. The list then continues at that
@@ -72,13 +97,15 @@ type ListSubjectsRequest struct {
 	Page *Page
 }
 
-// A Listed is one result of a list. Being listed does not imply access, so test Decision.
+// A Listed is one result of a list. It is allowed, unless the request sets IncludeConditional or IncludeErrors.
 type Listed struct {
 	// ID is the ID of the object or subject. In a list of subjects it can be tuple.Wildcard, which
-	// stands for all subjects except those that are listed with a different decision.
+	// stands for all subjects except those in ExcludedIDs.
 	ID string
-	// Decision is normally Allowed or Conditional. It is Denied for an exception to a wildcard, and
-	// NoDecision if and only if Err is set.
+	// ExcludedIDs holds all exceptions to the wildcard: the subjects whose own check is denied, conditional
+	// or fails. It is empty for other results.
+	ExcludedIDs []string
+	// Decision is Allowed or Conditional. It is NoDecision if and only if Err is set.
 	Decision Decision
 	// Missing names the caveat parameters that the request lacked, if Decision is Conditional.
 	Missing []string
@@ -94,12 +121,13 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 	if err != nil {
 		return errorSeq[Listed](err)
 	}
-	return list(ctx, c, listStream[pb.ListObjectsResponse, Listed]{
+	results := list(ctx, c, listStream[pb.ListObjectsResponse, Listed]{
 		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page, isQuestion: true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListObjects(ctx, &pb.ListObjectsRequest{
 				Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: tuplepb.Subject(r.Subject),
 				ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly, IdPrefix: r.IDPrefix,
+				IncludeConditional: r.IncludeConditional, IncludeErrors: r.IncludeErrors,
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},
@@ -108,9 +136,10 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 			for i, o := range m.GetObjects() {
 				out[i] = listedFrom(o.GetId(), o.GetDecision(), o.GetMissingContext(), o.GetError())
 			}
-			return out, Page{Token: m.GetToken(), Cursor: m.GetCursor(), Time: m.GetDecisionTime().AsTime()}
+			return out, pageFrom(m, m.GetCursor())
 		},
 	})
+	return failOnItemError(results, r.IncludeErrors)
 }
 
 // ListSubjects yields the subjects that have a permission on an object, each once. If a server fails, the
@@ -121,13 +150,14 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 	if err != nil {
 		return errorSeq[Listed](err)
 	}
-	return list(ctx, c, listStream[pb.ListSubjectsResponse, Listed]{
+	results := list(ctx, c, listStream[pb.ListSubjectsResponse, Listed]{
 		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page, isQuestion: true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
 				Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), Permission: r.Permission,
 				SubjectType: r.SubjectType, SubjectRelation: r.SubjectRelation, IdPrefix: r.IDPrefix,
 				ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual),
+				IncludeConditional: r.IncludeConditional, IncludeErrors: r.IncludeErrors,
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},
@@ -135,10 +165,12 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 			out := make([]Listed, len(m.GetSubjects()))
 			for i, s := range m.GetSubjects() {
 				out[i] = listedFrom(s.GetId(), s.GetDecision(), s.GetMissingContext(), s.GetError())
+				out[i].ExcludedIDs = s.GetExcludedIds()
 			}
-			return out, Page{Token: m.GetToken(), Cursor: m.GetCursor(), Time: m.GetDecisionTime().AsTime()}
+			return out, pageFrom(m, m.GetCursor())
 		},
 	})
+	return failOnItemError(results, r.IncludeErrors)
 }
 
 // A ReadRequest asks for the stored tuples that match a Filter.
@@ -199,6 +231,35 @@ func listedFrom(id string, d pb.Decision, missing []string, err *pb.Error) Liste
 		l.Err = NoDecision.requireKnown()
 	}
 	return l
+}
+
+// A listResponse is a response of ListObjects, ListSubjects or ListPermissions.
+type listResponse interface {
+	GetToken() string
+	GetDecisionTime() *timestamppb.Timestamp
+	GetOmittedCount() int64
+	GetMissingContext() []string
+}
+
+func pageFrom(m listResponse, cursor string) Page {
+	return Page{Token: m.GetToken(), Cursor: cursor, Time: m.GetDecisionTime().AsTime(), Omitted: int(m.GetOmittedCount()), Missing: m.GetMissingContext()}
+}
+
+// failOnItemError ends a list at the first result that has an error, unless includeErrors is set. The
+// server does the same, but it cannot tell which decisions this client does not know.
+func failOnItemError(results iter.Seq2[Listed, error], includeErrors bool) iter.Seq2[Listed, error] {
+	if includeErrors {
+		return results
+	}
+	return func(yield func(Listed, error) bool) {
+		results(func(l Listed, err error) bool {
+			if l.Err != nil {
+				yield(Listed{}, l.Err)
+				return false
+			}
+			return yield(l, err)
+		})
+	}
 }
 
 // errorSeq returns a sequence that yields only err.
@@ -274,11 +335,15 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		return l.open(ctx, conn, position)
 	}
+	// Each stream counts only its own omitted results, so earlier keeps those of the streams that broke.
+	var earlier, last Page
+	stream.OnError = func(*failover.Server, error, bool) { earlier = last }
 	stream.Handle = func(message *R) error {
 		started = true
 		results, page := l.read(message)
+		last = page.after(earlier)
 		if l.page != nil {
-			*l.page = page
+			*l.page = last
 		}
 		for _, result := range results {
 			if !yield(result, nil) {

@@ -180,3 +180,27 @@ func TestListObjects_GivesUpWhenItsOnlyServerStalls(t *testing.T) {
 		}
 	})
 }
+
+// Each stream counts only the results that it has omitted itself.
+func TestListObjects_AddsUpWhatItsStreamsHaveOmitted(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
+		f := &fake{list: func(r *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
+			if r.GetCursor() != "" {
+				return s.Send(&pb.ListObjectsResponse{Token: "t", OmittedCount: 4, MissingContext: []string{"age", "hour"}})
+			}
+			for count := range int64(2) {
+				if err := s.Send(&pb.ListObjectsResponse{Token: "t", Cursor: "more", OmittedCount: count + 1, MissingContext: []string{"hour", "ip"}}); err != nil {
+					return err
+				}
+			}
+			return status.Error(codes.Unavailable, "gone")
+		}}
+		var page Page
+		for _, err := range dial(t, Config{Addrs: []string{f.serve(t)}}).ListObjects(t.Context(), ListObjectsRequest{Subject: ann, Page: &page}) {
+			t.Fatalf("got a result with the error %v, want none", err)
+		}
+		if page.Omitted != 6 || !cmp.Equal(page.Missing, []string{"age", "hour", "ip"}) {
+			t.Errorf("got %d omitted results that lack %v, want 6 that lack age, hour and ip", page.Omitted, page.Missing)
+		}
+	})
+}

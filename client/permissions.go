@@ -8,8 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A ListPermissionsRequest asks what a Subject may do with an Object. Its fields have the same meaning as
-// in a [CheckRequest].
+// A ListPermissionsRequest asks what a Subject may do with an Object. Fields without a comment have the
+// same meaning as in a [CheckRequest].
 type ListPermissionsRequest struct {
 	Tenant         string
 	Object         tuple.Object
@@ -18,6 +18,10 @@ type ListPermissionsRequest struct {
 	Contextual     []tuple.Tuple
 	ContextualOnly string
 	Consistency    Consistency
+	// IncludeConditional and IncludeErrors have the same meaning as in a [ListObjectsRequest].
+	IncludeConditional, IncludeErrors bool
+	// Page, if not nil, receives the token and what was omitted. Its Cursor stays empty.
+	Page *Page
 }
 
 // ListPermissions returns the permissions that a subject has on an object, in the order of the schema.
@@ -35,6 +39,7 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 		reply, err := c.read(ctx, c.questionPolicy(consistency), pb.PermissionService_ListPermissions_FullMethodName, &pb.ListPermissionsRequest{
 			Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), Subject: tuplepb.Subject(r.Subject),
 			ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual), ContextualOnly: r.ContextualOnly, Consistency: consistency.message(),
+			IncludeConditional: r.IncludeConditional, IncludeErrors: r.IncludeErrors,
 		}, new(pb.ListPermissionsResponse))
 		if err != nil {
 			return "", err
@@ -42,7 +47,14 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 		out = nil
 		response := reply.(*pb.ListPermissionsResponse)
 		for _, p := range response.GetPermissions() {
-			out = append(out, listedFrom(p.GetName(), p.GetDecision(), p.GetMissingContext(), p.GetError()))
+			l := listedFrom(p.GetName(), p.GetDecision(), p.GetMissingContext(), p.GetError())
+			if l.Err != nil && !r.IncludeErrors {
+				return "", l.Err
+			}
+			out = append(out, l)
+		}
+		if r.Page != nil {
+			*r.Page = pageFrom(response, "")
 		}
 		return response.GetToken(), nil
 	})

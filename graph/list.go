@@ -27,7 +27,7 @@ type ObjectsQuestion struct {
 	Skip uint64
 	// Choices must be those of the result after which Skip continues.
 	Choices Choices
-	// NoIDs leaves Listed.ID empty, which makes counting faster.
+	// NoIDs leaves Listed.ID and the elements of Listed.Excluded empty, which makes counting faster.
 	NoIDs bool
 	// Progress, if not nil, is updated before each result.
 	Progress *Progress
@@ -59,6 +59,9 @@ type SubjectsQuestion struct {
 	// subjects that are conditional on the same parameters as "*", because their caveats may have
 	// different stored values.
 	Exceptions bool
+	// AttachExceptions implies Exceptions. It reports the exceptions in Listed.Excluded of "*", and yields
+	// no denied subjects. The list must then run to its end before it can yield "*".
+	AttachExceptions bool
 }
 
 // Listed is one result of a list. Decision, Missing and Err are what Check would return for it.
@@ -67,6 +70,12 @@ type Listed struct {
 	// Decision is Allowed or Conditional. In ListSubjects it can also be Denied, for a subject that is
 	// an exception from the listed wildcard.
 	Decision Decision
+	// IsException means that in some context "*" may be allowed while this subject is not. It is set
+	// only if SubjectsQuestion.Exceptions is.
+	IsException bool
+	// IsNegated means that tuples name the subject only on the right side of exclusions. It is set only
+	// if SubjectsQuestion.Exceptions is.
+	IsNegated bool
 	// Missing lists the caveat parameters that a Conditional decision depends on, sorted by name.
 	Missing []string
 	// Err is set if this result could not be decided. Decision is then meaningless.
@@ -74,13 +83,9 @@ type Listed struct {
 	// Position and Choices are the values of Skip and Choices that continue the list after this result.
 	Position uint64
 	Choices  Choices
-
-	// IsException means that in some context "*" may be allowed while this subject is not. It is set
-	// only if SubjectsQuestion.Exceptions is.
-	IsException bool
-	// IsNegated means that tuples name the subject only on the right side of exclusions. It is set only
-	// if SubjectsQuestion.Exceptions is.
-	IsNegated bool
+	// Excluded holds the exceptions to "*": the IDs of all subjects whose own check is not allowed,
+	// regardless of Prefix. It is set only if SubjectsQuestion.AttachExceptions is.
+	Excluded []string
 }
 
 // Cost is the cost of a list or an expansion.

@@ -27,8 +27,9 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 	l.begin(ctx, g, v, yield, selection{prefix: q.Prefix, skip: q.Skip, choices: q.Choices, noIDs: q.NoIDs, progress: q.Progress})
 	l.current = certain
 	l.wildcard, l.wildcardListed = false, false
-	l.exceptions = q.Exceptions && g.canExclude(l.r.Program)
+	l.exceptions, l.attachesExceptions = q.Exceptions || q.AttachExceptions, q.AttachExceptions
 	l.runSubjects()
+	l.yieldHeld(yield)
 	a, err := l.end(&l.unnamed, &l.named)
 	cost := Cost{Steps: a.Steps, Reads: a.Reads}
 	l.common, l.operands = decisionKey{}, nil
@@ -85,8 +86,14 @@ type subjectList struct {
 	wildcard bool
 	// wildcardListed is set if "*" is one of the results.
 	wildcardListed bool
-	// exceptions is set if the question asks for exceptions and the permission involves an exclusion.
+	// exceptions is set if the question asks for exceptions. runSubjects clears it before the first check
+	// if the permission involves no exclusion.
 	exceptions bool
+	// attachesExceptions is SubjectsQuestion.AttachExceptions.
+	attachesExceptions bool
+	// held has "*" and the results after it, which wait until all exceptions are known. It is empty
+	// unless this call attaches exceptions and lists "*".
+	held []Listed
 	// common is the decision for the subjects that no tuple names.
 	common decisionKey
 	// operands is nil until the list meets an intersection.
@@ -136,6 +143,7 @@ func (l *subjectList) runSubjects() {
 		// All subjects were certain, and have been listed.
 		return
 	}
+	l.exceptions = l.exceptions && l.g.canExclude(l.r.Program)
 	// Create this walk now, because decideNamed replaces the placeholder in l.r.
 	l.walkFor(&l.unnamed)
 	l.decideUnnamed()
@@ -376,9 +384,40 @@ func (l *subjectList) decideUnnamed() {
 	}
 	l.flush()
 	l.position++
-	if l.position > l.skip && !l.stopped {
-		l.emit(Listed{ID: tuple.Wildcard, Decision: a.Decision, Missing: a.Missing, Err: err})
+	if l.position <= l.skip || l.stopped {
+		return
 	}
+	if l.attachesExceptions {
+		l.yield = l.hold
+	}
+	l.emit(Listed{ID: tuple.Wildcard, Decision: a.Decision, Missing: a.Missing, Err: err})
+}
+
+// heldBytes estimates the memory of a held result, and excludedBytes that of an exception, without their IDs.
+const heldBytes, excludedBytes = 160, 24
+
+// hold keeps a result for yieldHeld.
+func (l *subjectList) hold(r Listed) bool {
+	l.held = append(l.held, r)
+	l.rows.memory.kept += heldBytes + len(r.ID)
+	return true
+}
+
+// exclude adds an exception to the held wildcard.
+func (l *subjectList) exclude(id string) {
+	if l.noIDs {
+		id = ""
+	}
+	l.held[0].Excluded = append(l.held[0].Excluded, id)
+	l.rows.memory.kept += excludedBytes + len(id)
+}
+
+// yieldHeld yields the held results. If the list has failed, it drops them, because the wildcard may lack exceptions.
+func (l *subjectList) yieldHeld(yield func(Listed) bool) {
+	for i := 0; i < len(l.held) && l.canContinue(); i++ {
+		l.stopped = !yield(l.held[i])
+	}
+	l.held = nil
 }
 
 // hasUnnamed reports whether rewrite i on object n might allow a subject that no tuple names.
@@ -394,7 +433,8 @@ func (l *subjectList) hasUnnamed(i int32, n store.ObjectID, s steps) bool {
 // omits n only if n was reached through a negation, has the same decision as "*", and is no exception.
 func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	id, isRequested := l.candidate(n)
-	if !isRequested {
+	holdsWildcard := len(l.held) > 0
+	if !isRequested && !holdsWildcard {
 		return
 	}
 	l.r.inline[0].ID = n
@@ -410,7 +450,13 @@ func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	isException := l.exceptions && l.common.decision != Denied && a.Decision != Allowed
 	isDenied := err == nil && a.Decision == Denied
 	isCoveredByWildcard := c == negated && got.equal(l.common) && !isException
-	if !l.canContinue() || !l.wildcardListed && isDenied || l.wildcardListed && isCoveredByWildcard {
+	if !l.canContinue() || l.wildcardListed && isCoveredByWildcard {
+		return
+	}
+	if holdsWildcard && (err != nil || a.Decision != Allowed) {
+		l.exclude(id)
+	}
+	if !isRequested || isDenied && (!l.wildcardListed || l.attachesExceptions) {
 		return
 	}
 	l.emit(Listed{ID: id, Decision: a.Decision, Missing: a.Missing, Err: err, IsException: isException, IsNegated: l.exceptions && c == negated})

@@ -31,6 +31,7 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 			return d.Reader.ListObjects(ctx, authz.ListObjectsRequest{
 				Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
 				ContextualOnly: authz.ContextualOnly(q.ContextualOnly), Consistency: consistency, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
+				Include: authz.Include{Conditional: q.IncludeConditional, Errors: q.IncludeErrors},
 			})
 		})
 	}
@@ -42,6 +43,7 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 				first := q
 				first.Limit = 1
 				first.Page = nil
+				first.IncludeConditional, first.IncludeErrors = true, true
 				return firstError(r.client.ListObjects(ctx, first))
 			}
 			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, validateToken)
@@ -68,6 +70,7 @@ func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest
 			return d.Reader.ListSubjects(ctx, authz.ListSubjectsRequest{
 				Object: q.Object, Permission: q.Permission, Type: q.SubjectType, Relation: q.SubjectRelation,
 				Context: question.Context, Contextual: contextual, Consistency: consistency, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
+				Include: authz.Include{Conditional: q.IncludeConditional, Errors: q.IncludeErrors},
 			})
 		})
 	}
@@ -79,6 +82,7 @@ func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest
 				first := q
 				first.Limit = 1
 				first.Page = nil
+				first.IncludeConditional, first.IncludeErrors = true, true
 				return firstError(r.client.ListSubjects(ctx, first))
 			}
 			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, validateToken)
@@ -156,7 +160,7 @@ func collect(ctx context.Context, open func() (*authz.List, error)) (results []c
 		case len(results) == maxListed:
 			why = paged
 		default:
-			results = append(results, client.Listed{ID: found.ID, Decision: decisions[found.Decision], Missing: found.Missing})
+			results = append(results, client.Listed{ID: found.ID, ExcludedIDs: found.Excluded, Decision: decisions[found.Decision], Missing: found.Missing})
 		}
 		return why == local
 	})

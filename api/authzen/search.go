@@ -22,7 +22,7 @@ func (s *server) SubjectSearch(ctx context.Context, r *pb.SubjectSearchRequest) 
 	}
 	list, err := s.Service.ListSubjects(ctx, tenant, authz.ListSubjectsRequest{
 		Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: s.consistency(), Cursor: r.GetPage().GetToken(),
-		Object: q.Object, Permission: q.Permission, Type: q.Subject.Type, Context: q.Context,
+		Object: q.Object, Permission: q.Permission, Type: q.Subject.Type, Context: q.Context, Include: authz.IncludeAll,
 	})
 	if err != nil {
 		return nil, err
@@ -46,7 +46,7 @@ func (s *server) ResourceSearch(ctx context.Context, r *pb.ResourceSearchRequest
 	}
 	list, err := s.Service.ListObjects(ctx, tenant, authz.ListObjectsRequest{
 		Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: s.consistency(), Cursor: r.GetPage().GetToken(),
-		Type: q.Object.Type, Permission: q.Permission, Subject: q.Subject, Context: q.Context,
+		Type: q.Object.Type, Permission: q.Permission, Subject: q.Subject, Context: q.Context, Include: authz.IncludeAll,
 	})
 	if err != nil {
 		return nil, err

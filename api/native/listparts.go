@@ -17,12 +17,18 @@ const (
 	maxListPart    = 512
 )
 
+// A listRequest is the request of ListObjects or ListSubjects.
+type listRequest interface {
+	GetCountOnly() bool
+	GetLimit() uint32
+}
+
 // sendList streams the results of list. It converts each result with fill, and passes each part to
-// send together with the counts so far. It calls send at least once. If countOnly is set, it sends
-// only the final counts.
-func sendList[R any](ctx context.Context, list *authz.List, countOnly bool,
+// send together with the counts so far. It calls send at least once. If the request sets count_only,
+// it sends only the final counts.
+func sendList[R any](ctx context.Context, list *authz.List, request listRequest,
 	fill func(*R, authz.Listed), send func([]*R, authz.ListCount) error) error {
-	if countOnly {
+	if request.GetCountOnly() {
 		n, err := list.Count(ctx)
 		if err != nil {
 			return err
@@ -35,7 +41,8 @@ func sendList[R any](ctx context.Context, list *authz.List, countOnly bool,
 	err := list.Each(ctx, func(r authz.Listed) bool {
 		n.Add(&r)
 		fill(part.add(), r)
-		if part.isFull() {
+		// The last result of a page waits for the final message, whose cursor says whether more results follow.
+		if part.isFull() && n.Results != int64(request.GetLimit()) {
 			sendErr = send(part.take(), n)
 		}
 		return sendErr == nil
@@ -95,10 +102,11 @@ func (s *permissionServer) fillObject(out *pembav1.ListedObject, r authz.Listed)
 
 func (s *permissionServer) fillSubject(out *pembav1.ListedSubject, r authz.Listed) {
 	if r.Err != nil {
-		*out = pembav1.ListedSubject{Id: r.ID, Error: s.itemError("", r.Err)}
+		*out = pembav1.ListedSubject{Id: r.ID, Error: s.itemError("", r.Err), ExcludedIds: r.Excluded}
 		return
 	}
 	out.Id = r.ID
+	out.ExcludedIds = r.Excluded
 	out.Decision = decisionOf(r.Decision)
 	out.MissingContext = r.Missing
 	out.Error = nil

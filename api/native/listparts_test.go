@@ -41,9 +41,9 @@ func TestListObjects_FirstMessageIsSmall(t *testing.T) {
 	for limit, want := range map[uint32][]int{
 		0:   {16, 64, 256, 512, 152},
 		1:   {1},
-		16:  {16, 0},
+		16:  {16},
 		17:  {16, 1},
-		848: {16, 64, 256, 512, 0},
+		848: {16, 64, 256, 512},
 	} {
 		got, last := f.listParts(t, &pembav1.ListObjectsRequest{Limit: limit})
 		if !slices.Equal(got, want) || (last.GetCursor() == "") != (limit == 0) {
@@ -65,7 +65,8 @@ func TestListObjects_ResultsDoNotLeakIntoLaterMessages(t *testing.T) {
 	}
 	f := openWith(t, texts...)
 	stream, err := f.permissions.ListObjects(deadline(t), &pembav1.ListObjectsRequest{
-		Type: "doc", Permission: "view", Subject: &pembav1.Subject{Type: "user", Id: "ann"}, ContextJson: `{"minimum":"no number"}`})
+		Type: "doc", Permission: "view", Subject: &pembav1.Subject{Type: "user", Id: "ann"}, ContextJson: `{"minimum":"no number"}`,
+		IncludeConditional: true, IncludeErrors: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,13 +105,13 @@ func TestListSubjects_CountReportsExceptions(t *testing.T) {
 		t.Fatal(err)
 	}
 	reply, err := stream.Recv()
-	if err != nil || reply.GetCount() != 3 || reply.GetExceptedCount() != 1 || len(reply.GetSubjects()) != 0 {
-		t.Errorf("got %v, %v, want the count 3, 1 exception and no subjects", reply, err)
+	if err != nil || reply.GetCount() != 2 || reply.GetExcludedCount() != 1 || len(reply.GetSubjects()) != 0 {
+		t.Errorf("got %v, %v, want the count 2, 1 exception and no subjects", reply, err)
 	}
 }
 
 // A list that is filtered by an ID prefix still contains the wildcard, because the wildcard also covers
-// subjects with that prefix.
+// subjects with that prefix. The wildcard has all its exceptions.
 func TestListSubjects_PrefixKeepsTheWildcard(t *testing.T) {
 	f := openWith(t, "doc:a#viewer@user:*", "doc:a#banned@user:bob", "doc:a#banned@user:cid")
 	stream, err := f.permissions.ListSubjects(deadline(t), &pembav1.ListSubjectsRequest{
@@ -124,9 +125,9 @@ func TestListSubjects_PrefixKeepsTheWildcard(t *testing.T) {
 	}
 	var got []string
 	for _, s := range reply.GetSubjects() {
-		got = append(got, s.GetId()+" "+s.GetDecision().String())
+		got = append(got, fmt.Sprint(s.GetId(), " ", s.GetDecision(), " ", slices.Sorted(slices.Values(s.GetExcludedIds()))))
 	}
-	if !slices.Equal(got, []string{"* DECISION_ALLOWED", "bob DECISION_DENIED"}) {
+	if !slices.Equal(got, []string{"* DECISION_ALLOWED [bob cid]"}) {
 		t.Error(got)
 	}
 }

@@ -23,10 +23,11 @@ func (s *permissionServer) ListObjects(r *pembav1.ListObjectsRequest, stream grp
 		return withConsistencyField(err, request.Consistency)
 	}
 	now := timestamppb.New(time.Unix(0, list.Time))
-	return sendList(stream.Context(), list, r.GetCountOnly(), s.fillObject, func(results []*pembav1.ListedObject, n authz.ListCount) error {
+	return sendList(stream.Context(), list, r, s.fillObject, func(results []*pembav1.ListedObject, n authz.ListCount) error {
 		return stream.Send(&pembav1.ListObjectsResponse{
 			Objects: results, Cursor: list.Cursor(), Token: list.Token, DecisionTime: now,
 			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided,
+			OmittedCount: list.Omitted.Count, MissingContext: list.Omitted.Missing,
 		})
 	})
 }
@@ -50,7 +51,7 @@ func listObjectsOf(ctx context.Context, r *pembav1.ListObjectsRequest) (request 
 	}
 	request = authz.ListObjectsRequest{
 		Type: r.GetType(), Permission: r.GetPermission(), Subject: subjectOf(r.GetSubject()),
-		Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()),
+		Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()), Include: includeOf(r),
 	}
 	request.ContextualOnly = authz.ContextualOnly(r.GetContextualOnly())
 	request.Cursor, err = cursorOf(r.GetCursor())
@@ -73,10 +74,11 @@ func (s *permissionServer) ListSubjects(r *pembav1.ListSubjectsRequest, stream g
 		return withConsistencyField(err, request.Consistency)
 	}
 	now := timestamppb.New(time.Unix(0, list.Time))
-	return sendList(stream.Context(), list, r.GetCountOnly(), s.fillSubject, func(results []*pembav1.ListedSubject, n authz.ListCount) error {
+	return sendList(stream.Context(), list, r, s.fillSubject, func(results []*pembav1.ListedSubject, n authz.ListCount) error {
 		return stream.Send(&pembav1.ListSubjectsResponse{
 			Subjects: results, Cursor: list.Cursor(), Token: list.Token, DecisionTime: now,
-			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided, ExceptedCount: n.Excepted,
+			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided, ExcludedCount: n.Excluded,
+			OmittedCount: list.Omitted.Count, MissingContext: list.Omitted.Missing,
 		})
 	})
 }
@@ -92,7 +94,7 @@ func listSubjectsOf(ctx context.Context, r *pembav1.ListSubjectsRequest) (reques
 	}
 	request = authz.ListSubjectsRequest{
 		Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
-		Type: r.GetSubjectType(), Relation: r.GetSubjectRelation(), Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()),
+		Type: r.GetSubjectType(), Relation: r.GetSubjectRelation(), Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()), Include: includeOf(r),
 	}
 	request.Cursor, err = cursorOf(r.GetCursor())
 	if err != nil {
@@ -100,6 +102,14 @@ func listSubjectsOf(ctx context.Context, r *pembav1.ListSubjectsRequest) (reques
 	}
 	request.Context, request.Contextual, request.Consistency, err = inputsOf(ctx, r)
 	return request, err
+}
+
+// includeOf returns the results that a list request asks for besides the allowed ones.
+func includeOf(r interface {
+	GetIncludeConditional() bool
+	GetIncludeErrors() bool
+}) authz.Include {
+	return authz.Include{Conditional: r.GetIncludeConditional(), Errors: r.GetIncludeErrors()}
 }
 
 // cursorOf returns text, or an error if text is too long for a cursor. Parsing the cursor is left to

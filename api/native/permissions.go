@@ -27,11 +27,13 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 	if err != nil {
 		return nil, err
 	}
-	a, err := s.service.ListPermissions(ctx, r.GetTenant(), request)
+	a, err := s.service.ListPermissions(ctx, r.GetTenant(), request, includeOf(r))
 	if err != nil {
 		return nil, withConsistencyField(err, request.Consistency)
 	}
-	reply := &pembav1.ListPermissionsResponse{Token: a.Token, DecisionTime: timestamppb.New(time.Unix(0, a.Time))}
+	reply := &pembav1.ListPermissionsResponse{
+		Token: a.Token, DecisionTime: timestamppb.New(time.Unix(0, a.Time)), OmittedCount: a.Omitted.Count, MissingContext: a.Omitted.Missing,
+	}
 	for i := range a.Permissions {
 		p := &a.Permissions[i]
 		listed := &pembav1.ListedPermission{Name: p.Name, Decision: decisionOf(p.Decision), MissingContext: p.Missing}

@@ -331,6 +331,7 @@ func TestListObjects_OverGRPC(t *testing.T) {
 	list := func(r *pembav1.ListObjectsRequest) (ids map[string]pembav1.Decision, last *pembav1.ListObjectsResponse) {
 		t.Helper()
 		r.Type, r.Permission, r.Subject = "doc", "view", &pembav1.Subject{Type: "user", Id: "ann"}
+		r.IncludeConditional = true
 		stream, err := f.permissions.ListObjects(deadline(t), r)
 		if err != nil {
 			t.Fatal(err)

@@ -82,7 +82,7 @@ type objectsMessage interface {
 }
 
 func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List, error) {
-	q := authz.ListObjectsRequest{Type: r.GetType(), Permission: r.GetRelation()}
+	q := authz.ListObjectsRequest{Type: r.GetType(), Permission: r.GetRelation(), Include: authz.IncludeAll}
 	var e *authz.Error
 	switch {
 	case q.Type == "":
@@ -155,6 +155,7 @@ func listUsersOf(ctx context.Context, r *fga.ListUsersRequest) (q authz.ListSubj
 	filter := r.GetUserFilters()[0]
 	q.Object = tuple.Object{Type: r.GetObject().GetType(), ID: r.GetObject().GetId()}
 	q.Permission = r.GetRelation()
+	q.Include = authz.IncludeAll
 	q.Type = filter.GetType()
 	q.Relation = filter.GetRelation()
 	if q.Relation == tuple.Plain {

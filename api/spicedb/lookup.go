@@ -40,7 +40,7 @@ func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream 
 	tenantName := s.begin(stream.Context())
 	request := authz.ListObjectsRequest{
 		Type: r.GetResourceObjectType(), Permission: r.GetPermission(),
-		Subject: subjectOf(r.GetSubject()), Limit: int(r.GetOptionalLimit()),
+		Subject: subjectOf(r.GetSubject()), Limit: int(r.GetOptionalLimit()), Include: authz.IncludeAll,
 	}
 	request.Context, err = s.contextOf(r.GetContext())
 	if err != nil {
@@ -95,7 +95,7 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 			const framingBytes = 6
 			excludedBytes += proto.Size(subject) + len(r.ID) + framingBytes
 			if excludedBytes > maxMessageBytes {
-				return responseTooLarge("the subjects that are excluded from the wildcard", `use "pemba list subjects", which streams them`)
+				return responseTooLarge("the subjects that are excluded from the wildcard", `use "pemba list subjects", which accepts more of them`)
 			}
 			// A subject that only exclusions mention is not a result of its own.
 			if r.IsNegated {
@@ -117,7 +117,7 @@ func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSu
 	tenantName := s.begin(stream.Context())
 	request := authz.ListSubjectsRequest{
 		Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
-		Type: r.GetSubjectObjectType(), Relation: r.GetOptionalSubjectRelation(), Exceptions: true,
+		Type: r.GetSubjectObjectType(), Relation: r.GetOptionalSubjectRelation(), Include: authz.IncludeAll,
 	}
 	if r.GetOptionalConcreteLimit() != 0 {
 		return nil, unimplemented("the limit of LookupSubjects", "omit it, and cancel the call when you have enough")

@@ -104,7 +104,10 @@ func (c *pembaClient) Check(q bench.Question) func(context.Context) (bool, error
 
 func (c *pembaClient) ListObjects(q bench.Question) func(context.Context, func(string)) error {
 	one := q.Request(c.tenant)
-	request := &pb.ListObjectsRequest{Tenant: c.tenant, Type: q.Object.Type, Permission: q.Permission, Subject: one.Subject, Consistency: c.level}
+	request := &pb.ListObjectsRequest{
+		Tenant: c.tenant, Type: q.Object.Type, Permission: q.Permission, Subject: one.Subject, Consistency: c.level,
+		IncludeConditional: true, IncludeErrors: true,
+	}
 	return func(ctx context.Context, yield func(string)) error {
 		stream, err := c.permissions.ListObjects(ctx, request)
 		if err != nil {
@@ -116,7 +119,10 @@ func (c *pembaClient) ListObjects(q bench.Question) func(context.Context, func(s
 
 func (c *pembaClient) ListSubjects(q bench.Question) func(context.Context, func(string)) error {
 	one := q.Request(c.tenant)
-	request := &pb.ListSubjectsRequest{Tenant: c.tenant, Object: one.Object, Permission: q.Permission, SubjectType: q.Subject.Type, Consistency: c.level}
+	request := &pb.ListSubjectsRequest{
+		Tenant: c.tenant, Object: one.Object, Permission: q.Permission, SubjectType: q.Subject.Type, Consistency: c.level,
+		IncludeConditional: true, IncludeErrors: true,
+	}
 	return func(ctx context.Context, yield func(string)) error {
 		stream, err := c.permissions.ListSubjects(ctx, request)
 		if err != nil {

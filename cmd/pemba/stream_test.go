@@ -204,24 +204,22 @@ func TestStream_EndsWhenNothingComesWithinTheTimeout(t *testing.T) {
 }
 
 func TestList_PrintsWhatDependsAndWhatCannotBeDecided(t *testing.T) {
-	messages := []proto.Message{&pb.ListSubjectsResponse{Count: 4, Token: "t", Subjects: []*pb.ListedSubject{
-		{Id: "*", Decision: pb.Decision_DECISION_ALLOWED},
-		{Id: "bob", Decision: pb.Decision_DECISION_DENIED},
+	messages := []proto.Message{&pb.ListSubjectsResponse{Count: 3, Token: "t", Subjects: []*pb.ListedSubject{
+		{Id: "*", Decision: pb.Decision_DECISION_ALLOWED, ExcludedIds: []string{"kim", "bob", "zoe"}},
 		{Id: "kim", Decision: pb.Decision_DECISION_CONDITIONAL, MissingContext: []string{"hour", "ip"}},
 		{Id: "zoe", Error: &pb.Error{Reason: "DEPTH_LIMIT", Message: "too deep", Fix: "look"}},
 	}}}
 	_, addr := serveStreams(t, streamScript{messages: messages}, streamScript{messages: messages})
-	code, out, stderr := pemba("", "list", "subjects", "doc:1", "view", "user", "--addr", addr)
-	want := "user:*\nuser:bob  except\nuser:kim  conditional on hour, ip\n"
+	code, out, stderr := pemba("", "list", "subjects", "doc:1", "view", "user", "--include-conditional", "--include-errors", "--addr", addr)
+	want := "user:*  except user:bob user:kim user:zoe\nuser:kim  conditional on hour, ip\n"
 	if code != cli.ExitError || out != want || stderr != "pemba: user:zoe: too deep; look\n" {
 		t.Errorf("status %d, %s%s", code, out, stderr)
 	}
-	code, out, _ = pemba("", "list", "subjects", "doc:1", "view", "user", "--json", "--addr", addr)
-	want = `{"subject":"user:*","decision":"allowed"}
-{"subject":"user:bob","decision":"denied"}
+	code, out, _ = pemba("", "list", "subjects", "doc:1", "view", "user", "--include-conditional", "--include-errors", "--json", "--addr", addr)
+	want = `{"subject":"user:*","excluded_subjects":["user:bob","user:kim","user:zoe"],"decision":"allowed"}
 {"subject":"user:kim","decision":"conditional","missing_context":["hour","ip"]}
 {"subject":"user:zoe","error":{"reason":"DEPTH_LIMIT","message":"too deep","fix":"look"}}
-{"count":4,"token":"t","decision_time":"1970-01-01T00:00:00Z"}
+{"count":3,"token":"t","decision_time":"1970-01-01T00:00:00Z"}
 `
 	if code != cli.ExitError || out != want {
 		t.Errorf("status %d, %s", code, cmp.Diff(want, out))

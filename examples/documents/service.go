@@ -116,16 +116,11 @@ func (s *service) share(op client.Op) http.Handler {
 func listShared(w http.ResponseWriter, r *http.Request) {
 	var ids strings.Builder
 	for document, err := range iamclient.CallerOf(r.Context()).ListObjects(r.Context(), client.ListObjectsRequest{Type: "document", Permission: "view"}) {
-		if err == nil {
-			err = document.Err
-		}
 		if err != nil {
 			fail(w, err)
 			return
 		}
-		if document.Decision == client.Allowed {
-			fmt.Fprintln(&ids, document.ID)
-		}
+		fmt.Fprintln(&ids, document.ID)
 	}
 	fmt.Fprint(w, ids.String())
 }

@@ -84,10 +84,12 @@ func (l *Library) List(ctx context.Context, user tuple.Subject, after string, si
 	return page, nil
 }
 
-// listIDs returns the objects of a type on which the user has a permission.
+// listIDs returns the objects of a type on which the user may have a permission. They only select candidates, which
+// are checked later, so conditional results count too.
 func (l *Library) listIDs(ctx context.Context, typ, permission string, user tuple.Subject) ([]string, error) {
 	var ids []string
-	for listed, err := range l.Pemba.ListObjects(ctx, client.ListObjectsRequest{Type: typ, Permission: permission, Subject: user}) {
+	request := client.ListObjectsRequest{Type: typ, Permission: permission, Subject: user, IncludeConditional: true, IncludeErrors: true}
+	for listed, err := range l.Pemba.ListObjects(ctx, request) {
 		if err != nil {
 			return nil, fmt.Errorf("list the %ss of %s: %w", typ, user, err)
 		}

@@ -44,11 +44,8 @@ test("write and check", async () => {
 });
 
 async function listPage(client: Client, user: Subject, cursor = "") {
-  const request = { type: "document", permission: "view", subject: user, limit: 50, cursor };
-  const page = await client.call("PermissionService/ListObjects", request);
-  if (page.objects.some((object) => object.error)) throw new Error("a check failed");
-  const ids = page.objects.filter((object) => object.decision === "DECISION_ALLOWED").map((object) => object.id);
-  return { ids, next: page.cursor };
+  const page = await client.listObjectsPage({ type: "document", permission: "view", subject: user }, { limit: 50, cursor });
+  return { ids: page.results.map((object) => object.id), next: page.cursor };
 }
 
 test("lists omit conditional objects", async () => {

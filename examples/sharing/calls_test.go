@@ -80,12 +80,10 @@ func listAll(ctx context.Context, c *client.Client, user tuple.Subject) ([]strin
 	var ids []string
 	request := client.ListObjectsRequest{Type: "document", Permission: "view", Subject: user}
 	for object, err := range c.ListObjects(ctx, request) {
-		if err := errors.Join(err, object.Err); err != nil {
+		if err != nil {
 			return nil, err
 		}
-		if object.Decision == client.Allowed {
-			ids = append(ids, object.ID)
-		}
+		ids = append(ids, object.ID)
 	}
 	return ids, nil
 }
@@ -95,12 +93,10 @@ func listPage(ctx context.Context, c *client.Client, user tuple.Subject, cursor 
 	for object, err := range c.ListObjects(ctx, client.ListObjectsRequest{
 		Type: "document", Permission: "view", Subject: user, Limit: 50, Cursor: cursor, Page: &page,
 	}) {
-		if err := errors.Join(err, object.Err); err != nil {
+		if err != nil {
 			return nil, "", err
 		}
-		if object.Decision == client.Allowed {
-			ids = append(ids, object.ID)
-		}
+		ids = append(ids, object.ID)
 	}
 	return ids, page.Cursor, nil
 }

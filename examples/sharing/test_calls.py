@@ -52,12 +52,8 @@ def test_write_and_check(client: pemba.Client) -> None:
 
 
 def list_page(client: pemba.Client, user: pemba.Subject, cursor: str = "") -> tuple[list[str], str]:
-    subject = {"type": user.type, "id": user.id}
-    request = {"type": "document", "permission": "view", "subject": subject, "limit": 50, "cursor": cursor}
-    page = client.call("PermissionService/ListObjects", request)
-    if any(row.get("error") for row in page["objects"]):
-        raise RuntimeError("a check failed")
-    return [row["id"] for row in page["objects"] if row["decision"] == "DECISION_ALLOWED"], page["cursor"]
+    page = client.list_objects_page(pemba.ObjectQuery("document", "view", user), limit=50, cursor=cursor)
+    return [listed.id for listed in page.results], page.cursor
 
 
 def test_lists_omit_conditional_objects(client: pemba.Client) -> None:

@@ -44,7 +44,7 @@ func runGoDriver(ctx context.Context, in io.ReadCloser, out io.WriteCloser) {
 	d := &goDriver{ctx: ctx}
 	commands := map[string]func([]string) (string, error){
 		"connect": d.connect, "check": d.check, "checks": d.checks, "batch": d.batch, "explain": d.explain, "write": d.write, "purge": d.purge,
-		"objects": d.objects, "subjects": d.subjects, "read": d.read, "watch": d.watch, "authorized": d.authorized,
+		"list": d.list, "objects": d.objects, "subjects": d.subjects, "read": d.read, "watch": d.watch, "authorized": d.authorized,
 		"filter": d.rowFilter, "page": d.page,
 		"tagged": d.tagged, "traced": d.traced, "empty": d.empty, "many": d.many, "edge": d.edge, "expand": d.expand,
 		"remove": d.remove, "gateway": d.gateway,
@@ -299,18 +299,15 @@ func sorted[T any](items iter.Seq2[T, error], text func(T) string) (string, erro
 // objects USER answers with the documents that the user may view.
 func (d *goDriver) objects(args []string) (string, error) {
 	request := client.ListObjectsRequest{Type: "document", Permission: "view", Subject: userOf(args[0])}
-	return sorted(d.client.ListObjects(d.ctx, request), func(l client.Listed) string {
-		if l.Decision != client.Allowed {
-			return ""
-		}
-		return l.ID
-	})
+	return sorted(d.client.ListObjects(d.ctx, request), func(l client.Listed) string { return l.ID })
 }
 
-// subjects DOCUMENT answers with the listed users and their decisions.
+// subjects DOCUMENT answers with the listed users and their decisions. The wildcard is followed by its exceptions, as in "*-rex".
 func (d *goDriver) subjects(args []string) (string, error) {
 	request := client.ListSubjectsRequest{Object: documentOf(args[0]), Permission: "view", SubjectType: "user"}
-	return sorted(d.client.ListSubjects(d.ctx, request), func(l client.Listed) string { return l.ID + "=" + l.Decision.String() })
+	return sorted(d.client.ListSubjects(d.ctx, request), func(l client.Listed) string {
+		return strings.Join(append([]string{l.ID}, l.ExcludedIDs...), "-") + "=" + l.Decision.String()
+	})
 }
 
 // read DOCUMENT answers with the relation, the subject and the caveat of each tuple of the document.

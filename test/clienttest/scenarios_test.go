@@ -60,8 +60,8 @@ var scenarios = []scenario{
 		s.want("objects ann", "news plan")
 		s.want("objects rex", "")
 		s.want("objects *", "error INVALID_FIELD")
-		s.want("subjects news", "*=allowed rex=denied")
-		s.want("subjects shift", "ann=conditional")
+		s.want("subjects news", "*-rex=allowed")
+		s.want("subjects shift", "")
 		s.want("read news", "banned/rex/ viewer/*/")
 		s.want("read shift", "viewer/ann/on_duty")
 	}},

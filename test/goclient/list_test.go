@@ -17,6 +17,7 @@ func TestListObjects_ReportsDecisionsAndPages(t *testing.T) {
 	token := touch(t, c, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann[adult]", "doc:c#owner@user:ann", "doc:d#owner@user:bob")
 	var page client.Page
 	r := client.ListObjectsRequest{Type: "doc", Permission: "view", Subject: ann, Consistency: client.Exactly(token), Limit: 2, Page: &page}
+	r.IncludeConditional = true
 	got := map[string]client.Decision{}
 	pages := 0
 	for pages = 1; ; pages++ {

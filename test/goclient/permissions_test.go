@@ -8,7 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 )
 
-func TestListPermissions_AreThoseThatCheckDoesNotDeny(t *testing.T) {
+func TestListPermissions_AreThoseThatCheckAllows(t *testing.T) {
 	c := open(t, client.Config{})
 	token := touch(t, c, "doc:a#viewer@user:ann", "doc:a#viewer@user:kim[adult]")
 	list := func(question string) []client.Listed {
@@ -22,7 +22,7 @@ func TestListPermissions_AreThoseThatCheckDoesNotDeny(t *testing.T) {
 	}
 	for question, want := range map[string][]client.Listed{
 		"doc:a#view@user:ann": {{ID: "view", Decision: client.Allowed}},
-		"doc:a#view@user:kim": {{ID: "view", Decision: client.Conditional, Missing: []string{"age"}}},
+		"doc:a#view@user:kim": nil,
 		"doc:a#view@user:eve": nil,
 	} {
 		if diff := cmp.Diff(want, list(question)); diff != "" {

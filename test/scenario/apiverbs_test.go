@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/pemba-authz/pemba/graph"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -49,6 +51,7 @@ func (a *api) Objects(at string, q graph.ObjectsQuestion) (out []graph.Listed, e
 	r := &pembav1.ListObjectsRequest{
 		Type: q.Type, Permission: q.Permission, Subject: protoSubject(q.Subjects[0]), ContextJson: contextText(q.Context),
 		ContextualTuples: protoTuples(q.Contextual), Consistency: consistency(at), IdPrefix: q.Prefix, Limit: 2,
+		IncludeConditional: true, IncludeErrors: true,
 	}
 	for {
 		stream, err := a.permissions.ListObjects(a.ctx, r)
@@ -76,7 +79,9 @@ func (a *api) Subjects(at string, q graph.SubjectsQuestion) (out []graph.Listed,
 	r := &pembav1.ListSubjectsRequest{
 		Object: protoObject(q.Object), Permission: q.Permission, SubjectType: q.Type, SubjectRelation: q.Relation, ContextJson: contextText(q.Context),
 		ContextualTuples: protoTuples(q.Contextual), Consistency: consistency(at), IdPrefix: q.Prefix, Limit: 2,
+		IncludeConditional: true, IncludeErrors: true,
 	}
+	var excluded []string
 	for {
 		stream, err := a.permissions.ListSubjects(a.ctx, r)
 		for err == nil {
@@ -86,6 +91,7 @@ func (a *api) Subjects(at string, q graph.SubjectsQuestion) (out []graph.Listed,
 			}
 			r.Cursor = reply.GetCursor()
 			for _, o := range reply.GetSubjects() {
+				excluded = append(excluded, o.GetExcludedIds()...)
 				out = append(out, listed(o.GetId(), o.GetDecision(), o.GetMissingContext(), o.GetError()))
 			}
 		}
@@ -93,10 +99,20 @@ func (a *api) Subjects(at string, q graph.SubjectsQuestion) (out []graph.Listed,
 			return nil, err
 		}
 		if r.Cursor == "" {
-			return out, nil
+			return withDenied(out, excluded, q.Prefix), nil
 		}
 		r.Consistency = nil
 	}
+}
+
+// withDenied adds the exceptions to a wildcard as denied results, as package graph lists them.
+func withDenied(results []graph.Listed, excluded []string, prefix string) []graph.Listed {
+	for _, id := range excluded {
+		if strings.HasPrefix(id, prefix) && !slices.ContainsFunc(results, func(l graph.Listed) bool { return l.ID == id }) {
+			results = append(results, graph.Listed{ID: id, Decision: graph.Denied})
+		}
+	}
+	return results
 }
 
 func (a *api) Explain(at string, q graph.Question) (string, error) {

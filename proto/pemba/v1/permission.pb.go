@@ -637,8 +637,13 @@ type ListObjectsRequest struct {
 	CountOnly bool `protobuf:"varint,11,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`
 	// See CheckRequest.contextual_only.
 	ContextualOnly string `protobuf:"bytes,13,opt,name=contextual_only,json=contextualOnly,proto3" json:"contextual_only,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Also return the results whose decision is conditional. You must then test each decision.
+	IncludeConditional bool `protobuf:"varint,14,opt,name=include_conditional,json=includeConditional,proto3" json:"include_conditional,omitempty"`
+	// Return a result that cannot be evaluated with its error, instead of failing the list. You must
+	// then test each decision.
+	IncludeErrors bool `protobuf:"varint,15,opt,name=include_errors,json=includeErrors,proto3" json:"include_errors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListObjectsRequest) Reset() {
@@ -755,6 +760,20 @@ func (x *ListObjectsRequest) GetContextualOnly() string {
 	return ""
 }
 
+func (x *ListObjectsRequest) GetIncludeConditional() bool {
+	if x != nil {
+		return x.IncludeConditional
+	}
+	return false
+}
+
+func (x *ListObjectsRequest) GetIncludeErrors() bool {
+	if x != nil {
+		return x.IncludeErrors
+	}
+	return false
+}
+
 // ListObjectsResponse is one chunk of a list.
 type ListObjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -773,6 +792,11 @@ type ListObjectsResponse struct {
 	ConditionalCount int64 `protobuf:"varint,6,opt,name=conditional_count,json=conditionalCount,proto3" json:"conditional_count,omitempty"`
 	// How many of the counted results could not be evaluated.
 	UndecidedCount int64 `protobuf:"varint,7,opt,name=undecided_count,json=undecidedCount,proto3" json:"undecided_count,omitempty"`
+	// Number of conditional results that this call has omitted so far, because include_conditional is
+	// not set.
+	OmittedCount int64 `protobuf:"varint,8,opt,name=omitted_count,json=omittedCount,proto3" json:"omitted_count,omitempty"`
+	// The caveat parameters that the omitted results depend on, sorted.
+	MissingContext []string `protobuf:"bytes,9,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -856,16 +880,30 @@ func (x *ListObjectsResponse) GetUndecidedCount() int64 {
 	return 0
 }
 
+func (x *ListObjectsResponse) GetOmittedCount() int64 {
+	if x != nil {
+		return x.OmittedCount
+	}
+	return 0
+}
+
+func (x *ListObjectsResponse) GetMissingContext() []string {
+	if x != nil {
+		return x.MissingContext
+	}
+	return nil
+}
+
 // ListedObject is one result of ListObjects.
 type ListedObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The object ID.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Allowed or conditional. It is DECISION_UNSPECIFIED if error is set.
+	// Allowed, unless the request asks for more. It is DECISION_UNSPECIFIED if error is set.
 	Decision Decision `protobuf:"varint,2,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
 	// See CheckResponse.missing_context.
 	MissingContext []string `protobuf:"bytes,3,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
-	// Set if this result could not be evaluated.
+	// With include_errors: set if this result could not be evaluated.
 	Error         *Error `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -949,14 +987,18 @@ type ListSubjectsRequest struct {
 	// See ListObjectsRequest.consistency.
 	Consistency *Consistency `protobuf:"bytes,8,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// If set, only subjects whose ID begins with this prefix are listed. The wildcard is always
-	// included.
+	// included, with all its exceptions.
 	IdPrefix string `protobuf:"bytes,9,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
 	// See ListObjectsRequest.limit.
 	Limit uint32 `protobuf:"varint,10,opt,name=limit,proto3" json:"limit,omitempty"`
 	// See ListObjectsRequest.cursor.
 	Cursor string `protobuf:"bytes,11,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// See ListObjectsRequest.count_only. The wildcard counts as one result.
-	CountOnly     bool `protobuf:"varint,12,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`
+	CountOnly bool `protobuf:"varint,12,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`
+	// See ListObjectsRequest.include_conditional.
+	IncludeConditional bool `protobuf:"varint,13,opt,name=include_conditional,json=includeConditional,proto3" json:"include_conditional,omitempty"`
+	// See ListObjectsRequest.include_errors.
+	IncludeErrors bool `protobuf:"varint,14,opt,name=include_errors,json=includeErrors,proto3" json:"include_errors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1075,6 +1117,20 @@ func (x *ListSubjectsRequest) GetCountOnly() bool {
 	return false
 }
 
+func (x *ListSubjectsRequest) GetIncludeConditional() bool {
+	if x != nil {
+		return x.IncludeConditional
+	}
+	return false
+}
+
+func (x *ListSubjectsRequest) GetIncludeErrors() bool {
+	if x != nil {
+		return x.IncludeErrors
+	}
+	return false
+}
+
 // ListSubjectsResponse is one chunk of a list.
 type ListSubjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1093,10 +1149,14 @@ type ListSubjectsResponse struct {
 	ConditionalCount int64 `protobuf:"varint,6,opt,name=conditional_count,json=conditionalCount,proto3" json:"conditional_count,omitempty"`
 	// How many of the counted results could not be evaluated.
 	UndecidedCount int64 `protobuf:"varint,7,opt,name=undecided_count,json=undecidedCount,proto3" json:"undecided_count,omitempty"`
-	// How many of the counted results are denied, as exceptions to the wildcard.
-	ExceptedCount int64 `protobuf:"varint,8,opt,name=excepted_count,json=exceptedCount,proto3" json:"excepted_count,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Number of exceptions to the wildcard, once it has been counted. They are not part of count.
+	ExcludedCount int64 `protobuf:"varint,8,opt,name=excluded_count,json=excludedCount,proto3" json:"excluded_count,omitempty"`
+	// See ListObjectsResponse.omitted_count.
+	OmittedCount int64 `protobuf:"varint,9,opt,name=omitted_count,json=omittedCount,proto3" json:"omitted_count,omitempty"`
+	// See ListObjectsResponse.missing_context.
+	MissingContext []string `protobuf:"bytes,10,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListSubjectsResponse) Reset() {
@@ -1178,26 +1238,41 @@ func (x *ListSubjectsResponse) GetUndecidedCount() int64 {
 	return 0
 }
 
-func (x *ListSubjectsResponse) GetExceptedCount() int64 {
+func (x *ListSubjectsResponse) GetExcludedCount() int64 {
 	if x != nil {
-		return x.ExceptedCount
+		return x.ExcludedCount
 	}
 	return 0
+}
+
+func (x *ListSubjectsResponse) GetOmittedCount() int64 {
+	if x != nil {
+		return x.OmittedCount
+	}
+	return 0
+}
+
+func (x *ListSubjectsResponse) GetMissingContext() []string {
+	if x != nil {
+		return x.MissingContext
+	}
+	return nil
 }
 
 // ListedSubject is one result of ListSubjects.
 type ListedSubject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The subject ID. "*" is the wildcard: every subject of the type, except those that are listed
-	// with another decision.
+	// The subject ID. "*" is the wildcard: every subject of the type, except those in excluded_ids.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Allowed or conditional, or denied for an exception to the wildcard. It is DECISION_UNSPECIFIED
-	// if error is set.
+	// Allowed, unless the request asks for more. It is DECISION_UNSPECIFIED if error is set.
 	Decision Decision `protobuf:"varint,2,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
 	// See CheckResponse.missing_context.
 	MissingContext []string `protobuf:"bytes,3,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
-	// Set if this result could not be evaluated.
-	Error         *Error `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// With include_errors: set if this result could not be evaluated.
+	Error *Error `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
+	// For the wildcard: all its exceptions, regardless of limit and id_prefix. They are the subjects
+	// whose own check is denied, conditional or fails.
+	ExcludedIds   []string `protobuf:"bytes,5,rep,name=excluded_ids,json=excludedIds,proto3" json:"excluded_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1260,6 +1335,13 @@ func (x *ListedSubject) GetError() *Error {
 	return nil
 }
 
+func (x *ListedSubject) GetExcludedIds() []string {
+	if x != nil {
+		return x.ExcludedIds
+	}
+	return nil
+}
+
 // ListPermissionsRequest selects a subject and an object.
 type ListPermissionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1277,8 +1359,12 @@ type ListPermissionsRequest struct {
 	Consistency *Consistency `protobuf:"bytes,6,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// See CheckRequest.contextual_only.
 	ContextualOnly string `protobuf:"bytes,7,opt,name=contextual_only,json=contextualOnly,proto3" json:"contextual_only,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// See ListObjectsRequest.include_conditional.
+	IncludeConditional bool `protobuf:"varint,8,opt,name=include_conditional,json=includeConditional,proto3" json:"include_conditional,omitempty"`
+	// See ListObjectsRequest.include_errors.
+	IncludeErrors bool `protobuf:"varint,9,opt,name=include_errors,json=includeErrors,proto3" json:"include_errors,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListPermissionsRequest) Reset() {
@@ -1360,6 +1446,20 @@ func (x *ListPermissionsRequest) GetContextualOnly() string {
 	return ""
 }
 
+func (x *ListPermissionsRequest) GetIncludeConditional() bool {
+	if x != nil {
+		return x.IncludeConditional
+	}
+	return false
+}
+
+func (x *ListPermissionsRequest) GetIncludeErrors() bool {
+	if x != nil {
+		return x.IncludeErrors
+	}
+	return false
+}
+
 // ListPermissionsResponse is what a subject may do with an object.
 type ListPermissionsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1369,9 +1469,13 @@ type ListPermissionsResponse struct {
 	// Consistency token for the revision that was read.
 	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	// See CheckResponse.decision_time.
-	DecisionTime  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=decision_time,json=decisionTime,proto3" json:"decision_time,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DecisionTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=decision_time,json=decisionTime,proto3" json:"decision_time,omitempty"`
+	// See ListObjectsResponse.omitted_count.
+	OmittedCount int64 `protobuf:"varint,4,opt,name=omitted_count,json=omittedCount,proto3" json:"omitted_count,omitempty"`
+	// See ListObjectsResponse.missing_context.
+	MissingContext []string `protobuf:"bytes,5,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListPermissionsResponse) Reset() {
@@ -1425,16 +1529,30 @@ func (x *ListPermissionsResponse) GetDecisionTime() *timestamppb.Timestamp {
 	return nil
 }
 
+func (x *ListPermissionsResponse) GetOmittedCount() int64 {
+	if x != nil {
+		return x.OmittedCount
+	}
+	return 0
+}
+
+func (x *ListPermissionsResponse) GetMissingContext() []string {
+	if x != nil {
+		return x.MissingContext
+	}
+	return nil
+}
+
 // ListedPermission is one result of ListPermissions.
 type ListedPermission struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the permission or relation.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Allowed or conditional. It is DECISION_UNSPECIFIED if error is set.
+	// Allowed, unless the request asks for more. It is DECISION_UNSPECIFIED if error is set.
 	Decision Decision `protobuf:"varint,2,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
 	// See CheckResponse.missing_context.
 	MissingContext []string `protobuf:"bytes,3,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
-	// Set if this result could not be evaluated.
+	// With include_errors: set if this result could not be evaluated.
 	Error         *Error `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3733,7 +3851,7 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x05check\x18\x02 \x01(\v2\x17.pemba.v1.CheckResponseH\x00R\x05check\x124\n" +
 	"\x05batch\x18\x03 \x01(\v2\x1c.pemba.v1.BatchCheckResponseH\x00R\x05batch\x12'\n" +
 	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorH\x00R\x05errorB\b\n" +
-	"\x06answer\"\xba\x03\n" +
+	"\x06answer\"\x92\x04\n" +
 	"\x12ListObjectsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1e\n" +
@@ -3750,7 +3868,9 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	" \x01(\tR\x06cursor\x12\x1d\n" +
 	"\n" +
 	"count_only\x18\v \x01(\bR\tcountOnly\x12'\n" +
-	"\x0fcontextual_only\x18\r \x01(\tR\x0econtextualOnly\"\xa2\x02\n" +
+	"\x0fcontextual_only\x18\r \x01(\tR\x0econtextualOnly\x12/\n" +
+	"\x13include_conditional\x18\x0e \x01(\bR\x12includeConditional\x12%\n" +
+	"\x0einclude_errors\x18\x0f \x01(\bR\rincludeErrors\"\xf0\x02\n" +
 	"\x13ListObjectsResponse\x120\n" +
 	"\aobjects\x18\x01 \x03(\v2\x16.pemba.v1.ListedObjectR\aobjects\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x14\n" +
@@ -3758,12 +3878,14 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x05token\x18\x04 \x01(\tR\x05token\x12?\n" +
 	"\rdecision_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\fdecisionTime\x12+\n" +
 	"\x11conditional_count\x18\x06 \x01(\x03R\x10conditionalCount\x12'\n" +
-	"\x0fundecided_count\x18\a \x01(\x03R\x0eundecidedCount\"\x9e\x01\n" +
+	"\x0fundecided_count\x18\a \x01(\x03R\x0eundecidedCount\x12#\n" +
+	"\romitted_count\x18\b \x01(\x03R\fomittedCount\x12'\n" +
+	"\x0fmissing_context\x18\t \x03(\tR\x0emissingContext\"\x9e\x01\n" +
 	"\fListedObject\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\bdecision\x18\x02 \x01(\x0e2\x12.pemba.v1.DecisionR\bdecision\x12'\n" +
 	"\x0fmissing_context\x18\x03 \x03(\tR\x0emissingContext\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorR\x05error\"\xc9\x03\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorR\x05error\"\xa1\x04\n" +
 	"\x13ListSubjectsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12(\n" +
 	"\x06object\x18\x02 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1e\n" +
@@ -3780,7 +3902,9 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	" \x01(\rR\x05limit\x12\x16\n" +
 	"\x06cursor\x18\v \x01(\tR\x06cursor\x12\x1d\n" +
 	"\n" +
-	"count_only\x18\f \x01(\bR\tcountOnly\"\xcd\x02\n" +
+	"count_only\x18\f \x01(\bR\tcountOnly\x12/\n" +
+	"\x13include_conditional\x18\r \x01(\bR\x12includeConditional\x12%\n" +
+	"\x0einclude_errors\x18\x0e \x01(\bR\rincludeErrors\"\x9b\x03\n" +
 	"\x14ListSubjectsResponse\x123\n" +
 	"\bsubjects\x18\x01 \x03(\v2\x17.pemba.v1.ListedSubjectR\bsubjects\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x14\n" +
@@ -3789,12 +3913,16 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\rdecision_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\fdecisionTime\x12+\n" +
 	"\x11conditional_count\x18\x06 \x01(\x03R\x10conditionalCount\x12'\n" +
 	"\x0fundecided_count\x18\a \x01(\x03R\x0eundecidedCount\x12%\n" +
-	"\x0eexcepted_count\x18\b \x01(\x03R\rexceptedCount\"\x9f\x01\n" +
+	"\x0eexcluded_count\x18\b \x01(\x03R\rexcludedCount\x12#\n" +
+	"\romitted_count\x18\t \x01(\x03R\fomittedCount\x12'\n" +
+	"\x0fmissing_context\x18\n" +
+	" \x03(\tR\x0emissingContext\"\xc2\x01\n" +
 	"\rListedSubject\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\bdecision\x18\x02 \x01(\x0e2\x12.pemba.v1.DecisionR\bdecision\x12'\n" +
 	"\x0fmissing_context\x18\x03 \x03(\tR\x0emissingContext\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorR\x05error\"\xca\x02\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorR\x05error\x12!\n" +
+	"\fexcluded_ids\x18\x05 \x03(\tR\vexcludedIds\"\xa2\x03\n" +
 	"\x16ListPermissionsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12(\n" +
 	"\x06object\x18\x02 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
@@ -3802,11 +3930,15 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\fcontext_json\x18\x04 \x01(\tR\vcontextJson\x12<\n" +
 	"\x11contextual_tuples\x18\x05 \x03(\v2\x0f.pemba.v1.TupleR\x10contextualTuples\x127\n" +
 	"\vconsistency\x18\x06 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12'\n" +
-	"\x0fcontextual_only\x18\a \x01(\tR\x0econtextualOnly\"\xae\x01\n" +
+	"\x0fcontextual_only\x18\a \x01(\tR\x0econtextualOnly\x12/\n" +
+	"\x13include_conditional\x18\b \x01(\bR\x12includeConditional\x12%\n" +
+	"\x0einclude_errors\x18\t \x01(\bR\rincludeErrors\"\xfc\x01\n" +
 	"\x17ListPermissionsResponse\x12<\n" +
 	"\vpermissions\x18\x01 \x03(\v2\x1a.pemba.v1.ListedPermissionR\vpermissions\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12?\n" +
-	"\rdecision_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fdecisionTime\"\xa6\x01\n" +
+	"\rdecision_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fdecisionTime\x12#\n" +
+	"\romitted_count\x18\x04 \x01(\x03R\fomittedCount\x12'\n" +
+	"\x0fmissing_context\x18\x05 \x03(\tR\x0emissingContext\"\xa6\x01\n" +
 	"\x10ListedPermission\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\bdecision\x18\x02 \x01(\x0e2\x12.pemba.v1.DecisionR\bdecision\x12'\n" +

@@ -46,9 +46,9 @@ type PermissionServiceClient interface {
 	// request's ID and can arrive in any order. A client that does not read its responses is slowed
 	// down by flow control.
 	StreamCheck(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[StreamCheckRequest, StreamCheckResponse], error)
-	// ListObjects streams the objects of a type on which a subject has a permission:
-	// exactly those for which Check does not return "denied". There is always at least
-	// one message, so you get a token even for an empty list.
+	// ListObjects streams the objects of a type on which a subject has a permission: by default,
+	// exactly those for which Check returns "allowed". There is always at least one message, so you
+	// get a token even for an empty list.
 	ListObjects(ctx context.Context, in *ListObjectsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ListObjectsResponse], error)
 	// RowFilter returns a predicate that selects the objects on which a subject has a permission, so
 	// that your database can sort, count and paginate them. An evaluation failure or a limit is an
@@ -56,11 +56,11 @@ type PermissionServiceClient interface {
 	// is FILTER_TOO_LARGE. The filter is older than the query that uses it, so check the rows that
 	// you display.
 	RowFilter(ctx context.Context, in *RowFilterRequest, opts ...grpc.CallOption) (*RowFilterResponse, error)
-	// ListSubjects streams the subjects of a type that have a permission on an object:
-	// exactly those for which Check does not return "denied".
+	// ListSubjects streams the subjects of a type that have a permission on an object: by default,
+	// exactly those for which Check returns "allowed". The wildcard "*" comes with its exceptions.
 	ListSubjects(ctx context.Context, in *ListSubjectsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ListSubjectsResponse], error)
-	// ListPermissions returns what a subject may do with an object: its permissions for which
-	// Check does not return "denied", all at the same revision.
+	// ListPermissions returns what a subject may do with an object: by default, the permissions for
+	// which Check returns "allowed", all at the same revision.
 	ListPermissions(ctx context.Context, in *ListPermissionsRequest, opts ...grpc.CallOption) (*ListPermissionsResponse, error)
 	// Expand returns how a permission of an object is computed, as a tree of expressions
 	// and tuples.
@@ -205,9 +205,9 @@ type PermissionServiceServer interface {
 	// request's ID and can arrive in any order. A client that does not read its responses is slowed
 	// down by flow control.
 	StreamCheck(grpc.BidiStreamingServer[StreamCheckRequest, StreamCheckResponse]) error
-	// ListObjects streams the objects of a type on which a subject has a permission:
-	// exactly those for which Check does not return "denied". There is always at least
-	// one message, so you get a token even for an empty list.
+	// ListObjects streams the objects of a type on which a subject has a permission: by default,
+	// exactly those for which Check returns "allowed". There is always at least one message, so you
+	// get a token even for an empty list.
 	ListObjects(*ListObjectsRequest, grpc.ServerStreamingServer[ListObjectsResponse]) error
 	// RowFilter returns a predicate that selects the objects on which a subject has a permission, so
 	// that your database can sort, count and paginate them. An evaluation failure or a limit is an
@@ -215,11 +215,11 @@ type PermissionServiceServer interface {
 	// is FILTER_TOO_LARGE. The filter is older than the query that uses it, so check the rows that
 	// you display.
 	RowFilter(context.Context, *RowFilterRequest) (*RowFilterResponse, error)
-	// ListSubjects streams the subjects of a type that have a permission on an object:
-	// exactly those for which Check does not return "denied".
+	// ListSubjects streams the subjects of a type that have a permission on an object: by default,
+	// exactly those for which Check returns "allowed". The wildcard "*" comes with its exceptions.
 	ListSubjects(*ListSubjectsRequest, grpc.ServerStreamingServer[ListSubjectsResponse]) error
-	// ListPermissions returns what a subject may do with an object: its permissions for which
-	// Check does not return "denied", all at the same revision.
+	// ListPermissions returns what a subject may do with an object: by default, the permissions for
+	// which Check returns "allowed", all at the same revision.
 	ListPermissions(context.Context, *ListPermissionsRequest) (*ListPermissionsResponse, error)
 	// Expand returns how a permission of an object is computed, as a tree of expressions
 	// and tuples.

@@ -261,6 +261,26 @@ func (m *ListObjectsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.IncludeErrors {
+		i--
+		if m.IncludeErrors {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x78
+	}
+	if m.IncludeConditional {
+		i--
+		if m.IncludeConditional {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x70
+	}
 	if len(m.ContextualOnly) > 0 {
 		i -= len(m.ContextualOnly)
 		copy(dAtA[i:], m.ContextualOnly)
@@ -389,6 +409,20 @@ func (m *ListObjectsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.MissingContext) > 0 {
+		for iNdEx := len(m.MissingContext) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.MissingContext[iNdEx])
+			copy(dAtA[i:], m.MissingContext[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.MissingContext[iNdEx])))
+			i--
+			dAtA[i] = 0x4a
+		}
+	}
+	if m.OmittedCount != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OmittedCount))
+		i--
+		dAtA[i] = 0x40
 	}
 	if m.UndecidedCount != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.UndecidedCount))
@@ -538,6 +572,26 @@ func (m *ListSubjectsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.IncludeErrors {
+		i--
+		if m.IncludeErrors {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x70
+	}
+	if m.IncludeConditional {
+		i--
+		if m.IncludeConditional {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x68
+	}
 	if m.CountOnly {
 		i--
 		if m.CountOnly {
@@ -667,8 +721,22 @@ func (m *ListSubjectsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
-	if m.ExceptedCount != 0 {
-		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ExceptedCount))
+	if len(m.MissingContext) > 0 {
+		for iNdEx := len(m.MissingContext) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.MissingContext[iNdEx])
+			copy(dAtA[i:], m.MissingContext[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.MissingContext[iNdEx])))
+			i--
+			dAtA[i] = 0x52
+		}
+	}
+	if m.OmittedCount != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OmittedCount))
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.ExcludedCount != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ExcludedCount))
 		i--
 		dAtA[i] = 0x40
 	}
@@ -756,6 +824,15 @@ func (m *ListedSubject) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.ExcludedIds) > 0 {
+		for iNdEx := len(m.ExcludedIds) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.ExcludedIds[iNdEx])
+			copy(dAtA[i:], m.ExcludedIds[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.ExcludedIds[iNdEx])))
+			i--
+			dAtA[i] = 0x2a
+		}
+	}
 	if m.Error != nil {
 		size, err := m.Error.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -819,6 +896,26 @@ func (m *ListPermissionsRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.IncludeErrors {
+		i--
+		if m.IncludeErrors {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x48
+	}
+	if m.IncludeConditional {
+		i--
+		if m.IncludeConditional {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x40
 	}
 	if len(m.ContextualOnly) > 0 {
 		i -= len(m.ContextualOnly)
@@ -915,6 +1012,20 @@ func (m *ListPermissionsResponse) MarshalToSizedBufferVT(dAtA []byte) (int, erro
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.MissingContext) > 0 {
+		for iNdEx := len(m.MissingContext) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.MissingContext[iNdEx])
+			copy(dAtA[i:], m.MissingContext[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.MissingContext[iNdEx])))
+			i--
+			dAtA[i] = 0x2a
+		}
+	}
+	if m.OmittedCount != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.OmittedCount))
+		i--
+		dAtA[i] = 0x20
 	}
 	if m.DecisionTime != nil {
 		size, err := (*timestamppb.Timestamp)(m.DecisionTime).MarshalToSizedBufferVT(dAtA[:i])
@@ -3059,8 +3170,10 @@ func (m *ListObjectsResponse) ResetVT() {
 			mm.Reset()
 		}
 		f0 := m.Objects[:0]
+		f1 := m.MissingContext[:0]
 		m.Reset()
 		m.Objects = f0
+		m.MissingContext = f1
 	}
 }
 func (m *ListObjectsResponse) ReturnToVTPool() {
@@ -3085,8 +3198,10 @@ func (m *ListSubjectsResponse) ResetVT() {
 			mm.Reset()
 		}
 		f0 := m.Subjects[:0]
+		f1 := m.MissingContext[:0]
 		m.Reset()
 		m.Subjects = f0
+		m.MissingContext = f1
 	}
 }
 func (m *ListSubjectsResponse) ReturnToVTPool() {
@@ -3379,6 +3494,12 @@ func (m *ListObjectsRequest) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.IncludeConditional {
+		n += 2
+	}
+	if m.IncludeErrors {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3415,6 +3536,15 @@ func (m *ListObjectsResponse) SizeVT() (n int) {
 	}
 	if m.UndecidedCount != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.UndecidedCount))
+	}
+	if m.OmittedCount != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.OmittedCount))
+	}
+	if len(m.MissingContext) > 0 {
+		for _, s := range m.MissingContext {
+			l = len(s)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3501,6 +3631,12 @@ func (m *ListSubjectsRequest) SizeVT() (n int) {
 	if m.CountOnly {
 		n += 2
 	}
+	if m.IncludeConditional {
+		n += 2
+	}
+	if m.IncludeErrors {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3538,8 +3674,17 @@ func (m *ListSubjectsResponse) SizeVT() (n int) {
 	if m.UndecidedCount != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.UndecidedCount))
 	}
-	if m.ExceptedCount != 0 {
-		n += 1 + protohelpers.SizeOfVarint(uint64(m.ExceptedCount))
+	if m.ExcludedCount != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.ExcludedCount))
+	}
+	if m.OmittedCount != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.OmittedCount))
+	}
+	if len(m.MissingContext) > 0 {
+		for _, s := range m.MissingContext {
+			l = len(s)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3567,6 +3712,12 @@ func (m *ListedSubject) SizeVT() (n int) {
 	if m.Error != nil {
 		l = m.Error.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if len(m.ExcludedIds) > 0 {
+		for _, s := range m.ExcludedIds {
+			l = len(s)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n
@@ -3608,6 +3759,12 @@ func (m *ListPermissionsRequest) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.IncludeConditional {
+		n += 2
+	}
+	if m.IncludeErrors {
+		n += 2
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3631,6 +3788,15 @@ func (m *ListPermissionsResponse) SizeVT() (n int) {
 	if m.DecisionTime != nil {
 		l = (*timestamppb.Timestamp)(m.DecisionTime).SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.OmittedCount != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.OmittedCount))
+	}
+	if len(m.MissingContext) > 0 {
+		for _, s := range m.MissingContext {
+			l = len(s)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n
@@ -5258,6 +5424,46 @@ func (m *ListObjectsRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.ContextualOnly = stringValue
 			iNdEx = postIndex
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field IncludeConditional", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.IncludeConditional = bool(v != 0)
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field IncludeErrors", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.IncludeErrors = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -5515,6 +5721,61 @@ func (m *ListObjectsResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 					break
 				}
 			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OmittedCount", wireType)
+			}
+			m.OmittedCount = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.OmittedCount |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 9:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MissingContext", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			var stringValue string
+			if intStringLen > 0 {
+				stringValue = unsafe.String(&dAtA[iNdEx], intStringLen)
+			}
+			m.MissingContext = append(m.MissingContext, stringValue)
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -6141,6 +6402,46 @@ func (m *ListSubjectsRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 			}
 			m.CountOnly = bool(v != 0)
+		case 13:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field IncludeConditional", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.IncludeConditional = bool(v != 0)
+		case 14:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field IncludeErrors", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.IncludeErrors = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -6400,9 +6701,9 @@ func (m *ListSubjectsResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 		case 8:
 			if wireType != 0 {
-				return fmt.Errorf("proto: wrong wireType = %d for field ExceptedCount", wireType)
+				return fmt.Errorf("proto: wrong wireType = %d for field ExcludedCount", wireType)
 			}
-			m.ExceptedCount = 0
+			m.ExcludedCount = 0
 			for shift := uint(0); ; shift += 7 {
 				if shift >= 64 {
 					return protohelpers.ErrIntOverflow
@@ -6412,11 +6713,66 @@ func (m *ListSubjectsResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 				}
 				b := dAtA[iNdEx]
 				iNdEx++
-				m.ExceptedCount |= int64(b&0x7F) << shift
+				m.ExcludedCount |= int64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}
 			}
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OmittedCount", wireType)
+			}
+			m.OmittedCount = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.OmittedCount |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 10:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MissingContext", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			var stringValue string
+			if intStringLen > 0 {
+				stringValue = unsafe.String(&dAtA[iNdEx], intStringLen)
+			}
+			m.MissingContext = append(m.MissingContext, stringValue)
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -6594,6 +6950,42 @@ func (m *ListedSubject) UnmarshalVTUnsafe(dAtA []byte) error {
 			if err := m.Error.UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
+			iNdEx = postIndex
+		case 5:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ExcludedIds", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			var stringValue string
+			if intStringLen > 0 {
+				stringValue = unsafe.String(&dAtA[iNdEx], intStringLen)
+			}
+			m.ExcludedIds = append(m.ExcludedIds, stringValue)
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
@@ -6896,6 +7288,46 @@ func (m *ListPermissionsRequest) UnmarshalVTUnsafe(dAtA []byte) error {
 			}
 			m.ContextualOnly = stringValue
 			iNdEx = postIndex
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field IncludeConditional", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.IncludeConditional = bool(v != 0)
+		case 9:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field IncludeErrors", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.IncludeErrors = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -7052,6 +7484,61 @@ func (m *ListPermissionsResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 			if err := (*timestamppb.Timestamp)(m.DecisionTime).UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
+			iNdEx = postIndex
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OmittedCount", wireType)
+			}
+			m.OmittedCount = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.OmittedCount |= int64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 5:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field MissingContext", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			var stringValue string
+			if intStringLen > 0 {
+				stringValue = unsafe.String(&dAtA[iNdEx], intStringLen)
+			}
+			m.MissingContext = append(m.MissingContext, stringValue)
 			iNdEx = postIndex
 		default:
 			iNdEx = preIndex

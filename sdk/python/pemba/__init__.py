@@ -6,7 +6,7 @@ from ._columns import Column, ColumnType
 from ._errors import Code, PembaError
 from ._model import (
     Answer, AtLeast, BatchAnswer, Caveat, Change, Check, Consistency, Context, Decision, Deletion, Exactly, Explanation, Filter,
-    ListedSubject, Object, ObjectQuery, Result, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
+    Listed, ListPage, Object, ObjectQuery, Result, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
 )
 from ._removal import KeptTuple, Removal
 from ._rowfilter import RowFilter, Within
@@ -14,7 +14,7 @@ from .reasons import Reason
 
 __all__ = [
     "Answer", "AsyncClient", "AtLeast", "BatchAnswer", "Caveat", "Change", "Check", "Client", "Code", "Consistency", "Context", "Decision",
-    "Deletion", "Exactly", "Explanation", "Filter", "ListedSubject", "Object", "ObjectQuery", "PembaError", "Reason", "Result", "Revision",
+    "Deletion", "Exactly", "Explanation", "Filter", "Listed", "ListPage", "Object", "ObjectQuery", "PembaError", "Reason", "Result", "Revision",
     "Subject", "SubjectQuery", "Tuple", "WriteResult", "is_valid_id",
     "KeptTuple", "Removal",
     "Column", "ColumnType", "RowFilter", "Within",

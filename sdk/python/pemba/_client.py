@@ -19,7 +19,7 @@ from ._errors import LOST_REASONS, PembaError, ended_early, is_conclusive, lost_
 from ._headers import Headers, normalize
 from ._io import IO
 from ._model import (
-    UNSET, Answer, AtLeast, BatchAnswer, Change, Check, Consistency, Context, Deletion, Exactly, Explanation, Filter, ListedSubject,
+    UNSET, Answer, AtLeast, BatchAnswer, Change, Check, Consistency, Context, Deletion, Exactly, Explanation, Filter, Listed, ListPage,
     Object, ObjectQuery, Result, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
 )
 from ._removal import Removal, decode_removal
@@ -150,12 +150,18 @@ class AsyncClient:
         tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
     ) -> list[str]:
         """Returns the permissions for which check would be True. It raises PembaError if one cannot be decided."""
+        page = await self.list_permissions_page(object, subject, context, tenant=tenant, headers=headers, consistency=consistency, contextual=contextual)
+        return [listed.id for listed in page.results if listed.allowed]
+
+    async def list_permissions_page(
+        self, object: Object, subject: Subject, context: Context | None = None, *, include_conditional: bool = False, include_errors: bool = False,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+    ) -> ListPage:
+        """Is like list_permissions, but says what was omitted, and can include it as list_objects_page does. All permissions fit on one page."""
         call = self._call("PermissionService/ListPermissions", tenant, headers)
         fields = {"object": codec.encode_object(object), "subject": codec.encode_subject(subject), "contextJson": codec.encode_context(context)}
-        response: wire.ListPermissionsResponse = await self._read(call, consistency, contextual, lambda scope: self._transport.unary(call, scope | fields))
-        if not response.get("token"):
-            raise ended_early()
-        return [listed["name"] for listed in response["permissions"] if codec.require_decision(listed).allowed]
+        fields |= codec.encode_include(include_conditional, include_errors)
+        return codec.decode_page(await self._page(call, fields, consistency, contextual), "permissions", include_errors)
 
     async def review(
         self, target: Object | Subject | Literal["all"], *, permission: str = "", limit: int = 0, authors: bool = False, by_subject: bool = False,
@@ -205,17 +211,45 @@ class AsyncClient:
                     if codec.require_decision(listed).allowed:
                         yield listed["id"]
 
-    async def list_subjects(
-        self, query: SubjectQuery, *,
+    async def list_objects_page(
+        self, query: ObjectQuery, *, limit: int = 0, cursor: str = "", include_conditional: bool = False, include_errors: bool = False,
         tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
-    ) -> AsyncGenerator[ListedSubject, None]:
-        """Yields subjects with their decisions. Being listed does not imply access, so test "allowed"."""
+    ) -> ListPage:
+        """Returns one page of the objects for which check would be True, and says what was omitted.
+
+        Args:
+            limit: The maximum number of results. By default, the page has the whole list.
+            cursor: The cursor of the previous page of the same list. The list continues at that page's revision, and ignores the consistency.
+            include_conditional: Also returns the results whose decision is conditional. Test "allowed" of each result if you set it.
+            include_errors: Returns a result that cannot be evaluated with its error, instead of raising it. Test "allowed" if you set it.
+        """
+        call = self._call("PermissionService/ListObjects", tenant, headers)
+        fields = codec.encode_object_query(query) | codec.encode_include(include_conditional, include_errors) | {"limit": limit, "cursor": cursor}
+        return codec.decode_page(await self._page(call, fields, consistency, contextual), "objects", include_errors)
+
+    async def list_subjects(
+        self, query: SubjectQuery, *, include_conditional: bool = False, include_errors: bool = False,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+    ) -> AsyncGenerator[Listed, None]:
+        """Yields the subjects for which check would be True. The ID "*" stands for all subjects except those in its excluded_ids.
+
+        See list_objects_page for include_conditional and include_errors.
+        """
         call = self._call("PermissionService/ListSubjects", tenant, headers)
-        async with aclosing(self._list(call, codec.encode_subject_query(query), consistency, contextual)) as parts:
+        fields = codec.encode_subject_query(query) | codec.encode_include(include_conditional, include_errors)
+        async with aclosing(self._list(call, fields, consistency, contextual)) as parts:
             async for part in parts:
                 for listed in part["subjects"]:
-                    result = codec.require_decision(listed)
-                    yield ListedSubject(result.decision, result.missing, None, listed["id"])
+                    yield codec.decode_listed(listed, include_errors)
+
+    async def list_subjects_page(
+        self, query: SubjectQuery, *, limit: int = 0, cursor: str = "", include_conditional: bool = False, include_errors: bool = False,
+        tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None, contextual: Iterable[Tuple] = (),
+    ) -> ListPage:
+        """Returns one page of list_subjects; see list_objects_page. The wildcard has all its exceptions, regardless of the limit."""
+        call = self._call("PermissionService/ListSubjects", tenant, headers)
+        fields = codec.encode_subject_query(query) | codec.encode_include(include_conditional, include_errors) | {"limit": limit, "cursor": cursor}
+        return codec.decode_page(await self._page(call, fields, consistency, contextual), "subjects", include_errors)
 
     async def read_tuples(
         self, filter: Filter, *, tenant: str = UNSET, headers: Headers | None = None, consistency: Consistency | None = None,
@@ -516,6 +550,11 @@ class AsyncClient:
             without_token = "latest"
         call.skips_edge = False
         return await run_at(without_token)
+
+    async def _page(self, call: Call, fields: Message, consistency: Consistency | None, contextual: Iterable[Tuple]) -> Any:
+        """Reads one page of a list as a single document, which is either complete or an error."""
+        consistency = "any" if fields.get("cursor") else consistency
+        return await self._read(call, consistency, contextual, lambda scope: self._transport.unary(call, scope | fields))
 
     async def _list(self, call: Call, fields: Message, consistency: Consistency | None, contextual: Iterable[Tuple]) -> AsyncGenerator[Any, None]:
         """Yields the messages of a list. After a failure, the cursor resumes it on another node at the same revision."""

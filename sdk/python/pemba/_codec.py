@@ -6,8 +6,10 @@ from datetime import datetime, timezone
 from typing import Any
 
 from . import wire
-from ._errors import item_error, no_decision
-from ._model import UNSET, AtLeast, Caveat, Check, Consistency, Context, Decision, Exactly, Filter, Object, ObjectQuery, Result, Subject, SubjectQuery, Tuple
+from ._errors import ended_early, item_error, no_decision
+from ._model import (
+    UNSET, AtLeast, Caveat, Check, Consistency, Context, Decision, Exactly, Filter, Listed, ListPage, Object, ObjectQuery, Result, Subject, SubjectQuery, Tuple,
+)
 
 Message = dict[str, Any]
 
@@ -81,6 +83,10 @@ def encode_subject_query(q: SubjectQuery) -> Message:
         "object": encode_object(q.object), "permission": q.permission, "contextJson": encode_context(q.context),
         "subjectType": q.subject_type, "subjectRelation": q.subject_relation,
     }
+
+
+def encode_include(conditional: bool, errors: bool) -> Message:
+    return {"includeConditional": conditional, "includeErrors": errors}
 
 
 def encode_review_target(target: object) -> Message:
@@ -163,3 +169,17 @@ def require_decision(message: Any) -> Result:
     if result.error:
         raise result.error
     return result
+
+
+def decode_listed(message: Any, include_errors: bool) -> Listed:
+    """Translates a result of a list. It raises the result's error, unless the caller has asked for errors."""
+    result = decode_result(message) if include_errors else require_decision(message)
+    return Listed(result.decision, result.missing, result.error, message.get("id") or message["name"], message.get("excludedIds", []))
+
+
+def decode_page(response: Any, field: str, include_errors: bool) -> ListPage:
+    """Translates the response of a list, whose results are in the given field."""
+    if not response.get("token"):
+        raise ended_early()
+    results = [decode_listed(message, include_errors) for message in response[field]]
+    return ListPage(results, response.get("cursor", ""), response["token"], int(response["omittedCount"]), response["missingContext"])

@@ -147,10 +147,28 @@ class Answer(Result):
 
 
 @dataclass(frozen=True)
-class ListedSubject(Result):
-    """A subject with its decision. The ID "*" stands for all subjects except those that are listed with another decision."""
+class Listed(Result):
+    """One result of a list. It is allowed, unless the call has set include_conditional or include_errors."""
 
+    # The ID of an object or a subject, or the name of a permission. The subject "*" stands for all subjects except those in excluded_ids.
     id: str
+    # All exceptions to the wildcard: the subjects whose own check is denied, conditional or fails. It is empty for other results.
+    excluded_ids: list[str]
+
+
+@dataclass(frozen=True)
+class ListPage:
+    """One page of a list."""
+
+    results: list[Listed]
+    # Continues the list after this page. It is empty after the last page.
+    cursor: str
+    # The consistency token of the revision that is listed.
+    token: str
+    # The number of conditional results that were left out because include_conditional was not set.
+    omitted: int
+    # The caveat parameters that the omitted results depend on.
+    missing: list[str]
 
 
 @dataclass(frozen=True)

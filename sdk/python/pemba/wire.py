@@ -402,12 +402,16 @@ class ListObjectsResponse(TypedDict):
     decisionTime: NotRequired[str]
     conditionalCount: str
     undecidedCount: str
+    omittedCount: str
+    missingContext: list[str]
 
 
 class ListPermissionsResponse(TypedDict):
     permissions: list[ListedPermission]
     token: str
     decisionTime: NotRequired[str]
+    omittedCount: str
+    missingContext: list[str]
 
 
 class ListSubjectsResponse(TypedDict):
@@ -418,7 +422,9 @@ class ListSubjectsResponse(TypedDict):
     decisionTime: NotRequired[str]
     conditionalCount: str
     undecidedCount: str
-    exceptedCount: str
+    excludedCount: str
+    omittedCount: str
+    missingContext: list[str]
 
 
 class ListSyncsResponse(TypedDict):
@@ -451,6 +457,7 @@ class ListedSubject(TypedDict):
     decision: Decision
     missingContext: list[str]
     error: NotRequired[Error]
+    excludedIds: list[str]
 
 
 class Member(TypedDict):

@@ -4,6 +4,7 @@ import { isConclusive, isRefusedToken, lostWrites, noDecision, PembaError, unkno
 import { encodeRequest, findMethod, lookUp, withField } from "./general.js";
 import { addHeaders, type CallHeaders } from "./headers.js";
 import { sendWithFetch, type Send } from "./http.js";
+import { decodeListed, decodePage, type Listed, type ListOptions, type ListPage, type PageOptions } from "./list.js";
 import { Merger } from "./merge.js";
 import { decodeRemoval, type Removal } from "./removal.js";
 import * as model from "./model.js";
@@ -234,11 +235,18 @@ export class Client {
 
   /** Returns the permissions of an object for which check would be true, in the order of the schema. It throws if one cannot be decided. */
   async listPermissions(query: PermissionQuery, options: QueryOptions = {}): Promise<string[]> {
-    const fields = model.encodePermissionQuery(query);
-    const { permissions, token } = await this.#read("PermissionService/ListPermissions", options, ({ call, request }) =>
+    const { results } = await this.listPermissionsPage(query, options);
+    return results.filter((permission) => permission.allowed).map((permission) => permission.id);
+  }
+
+  /** Is like listPermissions, but says what was omitted, and can include it. All permissions fit on one page. */
+  async listPermissionsPage(query: PermissionQuery, all: ListOptions = {}): Promise<ListPage> {
+    const { includeConditional, includeErrors, ...options } = all;
+    const fields = { ...model.encodePermissionQuery(query), includeConditional, includeErrors };
+    const response = await this.#read("PermissionService/ListPermissions", options, ({ call, request }) =>
       this.#transport.unary<wire.ListPermissionsResponse>(call, { ...request, ...fields }));
-    if (!permissions) throw noDecision();
-    return permissions.filter((permission) => model.decodeAnswer(permission, token).allowed).map((permission) => permission.name);
+    if (!response.permissions) throw noDecision();
+    return decodePage(response.permissions.map((permission) => ({ ...permission, id: permission.name })), response, all);
   }
 
   /**
@@ -270,14 +278,25 @@ export class Client {
     }
   }
 
-  /**
-   * Yields subjects with their decisions. Being listed does not imply access, so test "allowed". The ID "*" stands for
-   * all subjects except those that are listed with another decision.
-   */
-  async *listSubjects(query: SubjectQuery, options: QueryOptions = {}): AsyncGenerator<Answer & { id: string }, void> {
-    for await (const part of this.#list<wire.ListSubjectsResponse>("PermissionService/ListSubjects", model.encodeSubjectQuery(query), options)) {
-      for (const subject of part.subjects) yield { id: subject.id, ...model.decodeAnswer(subject, part.token) };
+  /** Returns one page of the objects for which check would be true. It says what was omitted, and can include it. */
+  async listObjectsPage(query: ObjectQuery, options: PageOptions = {}): Promise<ListPage> {
+    const page = await this.#page<wire.ListObjectsResponse>("PermissionService/ListObjects", model.encodeObjectQuery(query), options);
+    return decodePage(page.objects, page, options);
+  }
+
+  /** Yields the subjects for which check would be true. The ID "*" stands for all subjects except those in its excludedIds. */
+  async *listSubjects(query: SubjectQuery, all: ListOptions = {}): AsyncGenerator<Listed, void> {
+    const { includeConditional, includeErrors, ...options } = all;
+    const fields = { ...model.encodeSubjectQuery(query), includeConditional, includeErrors };
+    for await (const part of this.#list<wire.ListSubjectsResponse>("PermissionService/ListSubjects", fields, options)) {
+      for (const subject of part.subjects) yield decodeListed(subject, all);
     }
+  }
+
+  /** Returns one page of listSubjects, and says what was omitted. The wildcard has all its exceptions, regardless of the limit. */
+  async listSubjectsPage(query: SubjectQuery, options: PageOptions = {}): Promise<ListPage> {
+    const page = await this.#page<wire.ListSubjectsResponse>("PermissionService/ListSubjects", model.encodeSubjectQuery(query), options);
+    return decodePage(page.subjects, page, options);
   }
 
   /** Yields the stored tuples that match a filter. */
@@ -526,6 +545,16 @@ export class Client {
         if (this.#tokens.remove(tenant, token) && error.reason !== "OTHER_TENANT") throw lostWrites(error);
       }
     }
+  }
+
+  /** Reads one page of a list as a single document, which is either complete or an error. */
+  async #page<Page extends { token: string }>(method: string, query: object, all: PageOptions): Promise<Page> {
+    const { limit, cursor, includeConditional, includeErrors, ...options } = all;
+    const fields = { ...query, limit, cursor, includeConditional, includeErrors };
+    const page = await this.#read(method, cursor ? { ...options, consistency: "any" } : options, ({ call, request }) =>
+      this.#transport.unary<Page>(call, { ...request, ...fields }));
+    if (!page.token) throw endedEarly();
+    return page;
   }
 
   /** Yields the messages of a list. After a failure, the cursor resumes it on another node at the same revision. */

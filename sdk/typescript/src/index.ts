@@ -7,6 +7,7 @@ export type { Config, Explanation, GeneralOptions, Revision, Write, WriteResult 
 export type { Column, Columns, ColumnType } from "./columns.js";
 export { PembaError, type Code } from "./errors.js";
 export type { CallHeaders } from "./headers.js";
+export type { Listed, ListOptions, ListPage, PageOptions } from "./list.js";
 export { isValidId } from "./model.js";
 export type {
   Answer, Check, Consistency, Context, Decision, Filter, Json, ObjectQuery, ObjectRef, PermissionQuery, Result, ReviewQuery, Subject, SubjectQuery, Tuple,

@@ -382,12 +382,16 @@ export interface ListObjectsResponse {
   decisionTime?: string;
   conditionalCount: string;
   undecidedCount: string;
+  omittedCount: string;
+  missingContext: string[];
 }
 
 export interface ListPermissionsResponse {
   permissions: ListedPermission[];
   token: string;
   decisionTime?: string;
+  omittedCount: string;
+  missingContext: string[];
 }
 
 export interface ListSubjectsResponse {
@@ -398,7 +402,9 @@ export interface ListSubjectsResponse {
   decisionTime?: string;
   conditionalCount: string;
   undecidedCount: string;
-  exceptedCount: string;
+  excludedCount: string;
+  omittedCount: string;
+  missingContext: string[];
 }
 
 export interface ListSyncsResponse {
@@ -431,6 +437,7 @@ export interface ListedSubject {
   decision: Decision;
   missingContext: string[];
   error?: Error;
+  excludedIds: string[];
 }
 
 export interface Member {

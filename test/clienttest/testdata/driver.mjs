@@ -113,7 +113,30 @@ const commands = {
   },
   remove: async (type, id, mode) => removalText(await client.deleteObject({ type, id }, { dryRun: mode === "dry", allowAccessGain: mode === "gain" })),
   objects: (user) => sorted(client.listObjects({ type: "document", permission: "view", subject: userOf(user) }), (id) => id),
-  subjects: (id) => sorted(client.listSubjects({ object: documentOf(id), permission: "view", subjectType: "user" }), (s) => `${s.id}=${s.decision}`),
+  subjects: (id) =>
+    sorted(client.listSubjects({ object: documentOf(id), permission: "view", subjectType: "user" }), (s) => `${[s.id, ...s.excludedIds].join("-")}=${s.decision}`),
+  async list(text) {
+    const { tenant, token, type, id, permission, subjectType, subjectId, context, limit, conditional, errors } = JSON.parse(text);
+    const [object, subject] = [{ type, id }, { type: subjectType, id: subjectId }];
+    const [method, query] = !id ? ["listObjects", { type, permission, subject, context }]
+      : !subjectId ? ["listSubjects", { object, permission, subjectType, context }] : ["listPermissions", { object, subject, context }];
+    const include = conditional || errors ? { includeConditional: conditional, includeErrors: errors } : undefined;
+    const options = { tenant, consistency: { atLeast: token }, ...include };
+    const answer = { results: [], omitted: 0, missing: [] };
+    const add = (r) => answer.results.push(r.id ? { id: r.id, outcome: r.decision ?? "error", excluded: r.excludedIds } : { id: r, outcome: "allowed" });
+    if (!limit && (!include || !subjectId)) {
+      for await (const result of await client[method](query, options)) add(result);
+      return JSON.stringify(answer);
+    }
+    let page;
+    do {
+      page = await client[`${method}Page`](query, permission ? { ...options, limit, cursor: page?.cursor } : options);
+      page.results.forEach(add);
+      answer.omitted += page.omitted;
+      answer.missing.push(...page.missing);
+    } while (page.cursor);
+    return JSON.stringify(answer);
+  },
   read: (id) => sorted(client.readTuples(documentOf(id)), (t) => `${t.relation}/${t.subject.id}/${t.caveat?.name ?? ""}`),
   async filter(user, context, ...rows) {
     const contextual = [{ object: documentOf("lent"), relation: "viewer", subject: userOf(user) }];

@@ -167,7 +167,35 @@ class Driver:
         return " ".join(sorted(take(self.client.list_objects(ObjectQuery("document", "view", Subject("user", user))))))
 
     def subjects(self, id):
-        return " ".join(sorted(f"{s.id}={s.decision}" for s in take(self.client.list_subjects(SubjectQuery(Object("document", id), "view", "user")))))
+        subjects = take(self.client.list_subjects(SubjectQuery(Object("document", id), "view", "user")))
+        return " ".join(sorted(f"{'-'.join([s.id, *s.excluded_ids])}={s.decision}" for s in subjects))
+
+    def list(self, text):
+        q = json.loads(text)
+        object, subject = Object(q["type"], q["id"]), Subject(q["subjectType"], q["subjectId"])
+        if not object.id:
+            method, query = "list_objects", [ObjectQuery(object.type, q["permission"], subject, q["context"])]
+        elif not subject.id:
+            method, query = "list_subjects", [SubjectQuery(object, q["permission"], subject.type, q["context"])]
+        else:
+            method, query = "list_permissions", [object, subject, q["context"]]
+        include = {"include_conditional": q["conditional"], "include_errors": q["errors"]} if q["conditional"] or q["errors"] else {}
+        options = {"tenant": q["tenant"], "consistency": pemba.AtLeast(q["token"])} | include
+
+        def encode(r):
+            return {"id": r, "outcome": "allowed"} if isinstance(r, str) else {"id": r.id, "outcome": r.decision or "error", "excluded": r.excluded_ids}
+
+        if not q["limit"] and not (include and subject.id):
+            results = getattr(self.client, method)(*query, **options)
+            return json.dumps({"results": [encode(r) for r in (take(results) if q["permission"] else wait(results))]})
+        pages = []
+        while not pages or pages[-1].cursor:
+            position = {"limit": q["limit"], "cursor": pages[-1].cursor if pages else ""} if q["permission"] else {}
+            pages.append(wait(getattr(self.client, method + "_page")(*query, **options, **position)))
+        return json.dumps({
+            "results": [encode(r) for page in pages for r in page.results],
+            "omitted": sum(page.omitted for page in pages), "missing": [name for page in pages for name in page.missing],
+        })
 
     def read(self, id):
         tuples = take(self.client.read_tuples(Filter(type="document", id=id)))

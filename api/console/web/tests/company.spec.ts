@@ -165,6 +165,7 @@ test("lists name groups, have pages, and become CSV", async ({ page, visit }) =>
 
   await visit("object?id=document:news&tab=who");
   await expect(page.getByRole("heading", { name: "Every user, except 1" })).toBeVisible();
+  await expect(page.getByRole("row", { name: /except \S+/ })).toHaveCount(1);
 });
 
 test("search for an ID and browse from there", async ({ page, visit }) => {

@@ -12,10 +12,21 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// includeFlags holds the flags that add results that are not allowed to a list.
+type includeFlags struct {
+	includeConditional, includeErrors bool
+}
+
+func (f *includeFlags) add(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.includeConditional, "include-conditional", false, "also list the results that depend on missing context")
+	cmd.Flags().BoolVar(&f.includeErrors, "include-errors", false, "continue after a result that cannot be evaluated; the exit code is still 2")
+}
+
 // listOptions holds the flags of "pemba list objects" and "pemba list subjects".
 type listOptions struct {
 	contextFlags
 	cli.PageFlags
+	includeFlags
 	prefix string
 	count  bool
 }
@@ -23,13 +34,14 @@ type listOptions struct {
 func (o *listOptions) add(cmd *cobra.Command) {
 	o.contextFlags.add(cmd)
 	o.PageFlags.Add(cmd)
+	o.includeFlags.add(cmd)
 	cmd.Flags().StringVar(&o.prefix, "prefix", "", "only IDs that begin with this `TEXT`")
 	cmd.Flags().BoolVar(&o.count, "count", false, "print only the number of results")
 }
 
 // request returns a request with the fields that the flags determine.
 func (o *listOptions) request() (r client.ListObjectsRequest, err error) {
-	r = client.ListObjectsRequest{IDPrefix: o.prefix, Limit: int(o.Limit)}
+	r = client.ListObjectsRequest{IDPrefix: o.prefix, Limit: int(o.Limit), IncludeConditional: o.includeConditional, IncludeErrors: o.includeErrors}
 	if o.context != "" {
 		r.Context, err = tuple.DecodeContext([]byte(o.context))
 		if err != nil {
@@ -57,12 +69,9 @@ func newListObjectsCommand(env *cli.Env) *cobra.Command {
 		Use:   "objects TYPE PERMISSION SUBJECT",
 		Short: "List the objects of a type on which a subject has a permission",
 		Long: `List the objects of a type on which a subject has a permission, one per line, all at the
-same revision. Objects for which the decision is conditional are marked with the missing
-context: "doc:plan  conditional on hour". Objects that cannot be decided are printed to
-standard error, and the exit code is then 2.
-
-With --count, only the number of objects is printed. Standard error shows how many of
-them are conditional or undecided.
+same revision. Objects that depend on missing context are omitted, with a note on standard
+error. --include-conditional lists them: "doc:plan  conditional on hour". An object that
+cannot be evaluated fails the list.
 
 With --json, each result is one line. The last line has the count and the consistency token.`,
 		Example: `  pemba list objects doc view user:ann
@@ -97,13 +106,12 @@ func newListSubjectsCommand(env *cli.Env) *cobra.Command {
 		Use:   "subjects OBJECT PERMISSION TYPE[#RELATION]",
 		Short: "List the subjects of a type that have a permission on an object",
 		Long: `List the subjects of a type that have a permission on an object, one per line, all at the
-same revision. TYPE#RELATION lists usersets. "user:*" means every subject of the type.
-Exceptions follow: "user:rex  except" does not have the permission, and "user:kim
-conditional on hour" has it depending on missing context. Subjects that cannot be decided
-are printed to standard error, and the exit code is then 2.
+same revision. TYPE#RELATION lists usersets. "user:*" means every subject of the type, and
+its line has all exceptions: "user:*  except user:kim user:rex".
 
-With --count, only the number of lines is printed. Standard error shows how many of them
-are wildcards, exceptions, conditional or undecided.
+Subjects that depend on missing context are omitted, with a note on standard error.
+--include-conditional lists them: "user:kim  conditional on hour". A subject that cannot be
+evaluated fails the list. With --count, the wildcard counts as one result.
 
 With --json, each result is one line. The last line has the count and the consistency token.`,
 		Example: `  pemba list subjects doc:readme view user
@@ -134,5 +142,6 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 	return l.printAll(s, s.ListSubjects(ctx, client.ListSubjectsRequest{
 		Object: object, Permission: args[1], SubjectType: typ, SubjectRelation: relation,
 		IDPrefix: r.IDPrefix, Context: r.Context, Contextual: r.Contextual, Consistency: r.Consistency, Limit: r.Limit, Page: &l.page,
+		IncludeConditional: r.IncludeConditional, IncludeErrors: r.IncludeErrors,
 	}))
 }

@@ -34,12 +34,14 @@ type listSummary struct {
 	Token   string    `json:"token"`
 	Time    time.Time `json:"decision_time,omitzero"`
 	HasMore bool      `json:"more,omitempty"`
+	Omitted int       `json:"omitted_count,omitempty"`
+	Missing []string  `json:"missing_context,omitempty"`
 }
 
 // printAll prints the results and what follows them. It fails if a result could not be decided.
 func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.Listed, error]) error {
 	out := cli.NewBuffer(l.env.Data())
-	count, unusual := 0, map[string]int{}
+	count, excluded, unusual := 0, 0, map[string]int{}
 	var status error
 	for r, err := range results {
 		if err != nil {
@@ -51,13 +53,16 @@ func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.Listed, error])
 		}
 		if l.onlyCounts {
 			unusual[kindOf(r)]++
+			excluded += len(r.ExcludedIDs)
 		} else if err := l.print(out, r); err != nil {
 			return err
 		}
 	}
 	if l.env.JSON {
 		// Flush reports the error of this write.
-		_ = cli.PrintJSON(out, listSummary{Results: count, Token: l.page.Token, Time: l.page.Time, HasMore: l.page.Cursor != ""})
+		_ = cli.PrintJSON(out, listSummary{
+			Results: count, Token: l.page.Token, Time: l.page.Time, HasMore: l.page.Cursor != "", Omitted: l.page.Omitted, Missing: l.page.Missing,
+		})
 	} else if l.onlyCounts {
 		fmt.Fprintln(out, count)
 	}
@@ -68,8 +73,20 @@ func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.Listed, error])
 	for _, kind := range slices.Sorted(maps.Keys(unusual)) {
 		cli.PrintProblem(l.env.Err, fmt.Sprintf("of these, %s: %d", kind, unusual[kind]))
 	}
+	if excluded > 0 {
+		cli.PrintProblem(l.env.Err, fmt.Sprintf("exceptions to the wildcard: %d", excluded))
+	}
+	noteOmitted(l.env.IO, l.page.Omitted, l.page.Missing)
 	cli.NoteLimit(l.env.IO, l.page)
 	return status
+}
+
+// noteOmitted tells the user how many conditional results a list has omitted, if any, and how to get them.
+func noteOmitted(stdio *cli.IO, count int, missing []string) {
+	if count > 0 {
+		const note = "conditional results omitted: %d; set %s in --context, or add --include-conditional"
+		cli.PrintProblem(stdio.Err, fmt.Sprintf(note, count, strings.Join(missing, ", ")))
+	}
 }
 
 // kindOf says why a result is not simply one more object or subject with access. It returns "" if it is.
@@ -81,8 +98,6 @@ func kindOf(r client.Listed) string {
 		return "the wildcard"
 	case r.Decision == client.Conditional:
 		return "conditional on missing context"
-	case r.Decision == client.Denied:
-		return "exceptions from the wildcard"
 	}
 	return ""
 }
@@ -100,12 +115,30 @@ func (l *list) print(out *cli.Buffer, r client.Listed) error {
 		cli.PrintFailure(l.env.Err, name+": "+withFix(failure.Message, failure.Fix))
 		return nil
 	case r.Decision == client.Conditional:
-		return cli.Println(out, name, conditionText(r.Missing))
-	case r.Decision == client.Denied:
-		return cli.Println(out, name, "  ", cli.Bad.Text("except"))
+		return cli.Println(out, name, conditionText(r.Missing), l.exceptionsText(r))
+	case len(r.ExcludedIDs) > 0:
+		return cli.Println(out, name, l.exceptionsText(r))
 	}
 	_, err := fmt.Fprintln(out, name)
 	return err
+}
+
+// excludedNames returns the exceptions to a wildcard as subjects, sorted.
+func (l *list) excludedNames(r client.Listed) []string {
+	var names []string
+	for _, id := range r.ExcludedIDs {
+		names = append(names, l.name(id))
+	}
+	slices.Sort(names)
+	return names
+}
+
+// exceptionsText returns what follows a wildcard that has exceptions. Spaces separate them, because an ID can contain a comma.
+func (l *list) exceptionsText(r client.Listed) cli.Text {
+	if len(r.ExcludedIDs) == 0 {
+		return cli.Join()
+	}
+	return cli.Join("  ", cli.Bad.Text("except"), " ", strings.Join(l.excludedNames(r), " "))
 }
 
 // conditionText returns what follows a conditional result of a list.
@@ -117,6 +150,7 @@ func conditionText(missing []string) cli.Text {
 type listedJSON struct {
 	Object   string     `json:"object,omitempty"`
 	Subject  string     `json:"subject,omitempty"`
+	Excluded []string   `json:"excluded_subjects,omitempty"`
 	Decision string     `json:"decision,omitempty"`
 	Missing  []string   `json:"missing_context,omitempty"`
 	Error    *errorJSON `json:"error,omitempty"`
@@ -132,7 +166,7 @@ type errorJSON struct {
 func (l *list) jsonListed(name string, r client.Listed) listedJSON {
 	j := listedJSON{Object: name}
 	if l.subjects {
-		j = listedJSON{Subject: name}
+		j = listedJSON{Subject: name, Excluded: l.excludedNames(r)}
 	}
 	if e, isFailed := errors.AsType[*client.Error](r.Err); isFailed {
 		j.Error = &errorJSON{Reason: e.Reason, Message: e.Message, Fix: e.Fix}

@@ -11,15 +11,23 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// listPermissionsOptions holds the flags of "pemba list permissions".
+type listPermissionsOptions struct {
+	checkOptions
+	includeFlags
+}
+
 func newListPermissionsCommand(env *cli.Env) *cobra.Command {
-	o := &checkOptions{}
+	o := &listPermissionsOptions{}
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "permissions OBJECT SUBJECT",
 		Short: "List what a subject may do with an object",
 		Long: `List the permissions that a subject has on an object, one per line, all at the same
-revision: "view", or "edit  conditional on hour". If the object's type has no
-permissions, its relations are listed instead. Permissions that cannot be decided are
-printed to standard error, and the exit code is then 2.`,
+revision. If the object's type has no permissions, its relations are listed instead.
+
+Permissions that depend on missing context are omitted, with a note on standard error.
+--include-conditional lists them: "edit  conditional on hour". A permission that cannot be
+evaluated fails the list.`,
 		Example: "  pemba list permissions doc:readme user:ann",
 		Args:    cli.ExactArgs(2),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
@@ -27,10 +35,11 @@ printed to standard error, and the exit code is then 2.`,
 	})
 	o.contextFlags.add(cmd)
 	o.ConsistencyFlags.Add(cmd)
+	o.includeFlags.add(cmd)
 	return cmd
 }
 
-func listPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, o *checkOptions) error {
+func listPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, o *listPermissionsOptions) error {
 	object, err := tuple.ParseObject(args[0])
 	if err != nil {
 		return err
@@ -46,6 +55,7 @@ func listPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 	reply, err := pb.NewPermissionServiceClient(s).ListPermissions(ctx, &pb.ListPermissionsRequest{
 		Tenant: env.Tenant, Object: tuplepb.Object(object), Subject: tuplepb.Subject(subject),
 		ContextJson: o.context, ContextualTuples: contextual, Consistency: consistency,
+		IncludeConditional: o.includeConditional, IncludeErrors: o.includeErrors,
 	})
 	switch {
 	case err != nil:
@@ -74,5 +84,6 @@ func printPermissions(stdio *cli.IO, reply *pb.ListPermissionsResponse) error {
 			return err
 		}
 	}
+	noteOmitted(stdio, int(reply.GetOmittedCount()), reply.GetMissingContext())
 	return failed
 }

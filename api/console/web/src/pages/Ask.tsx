@@ -10,6 +10,7 @@ import { useQuestion, useRead, useSession } from "../api/session";
 import { collect } from "../api/transport";
 import { Decision, ExplainResponseSchema, type ExplainResponse, type Reason_Unknown } from "../gen/pemba/v1/permission_pb";
 import type { ObjectType } from "../gen/pemba/v1/schema_service_pb";
+import { everything } from "../tuples/AccessList";
 import { AddTuple } from "../tuples/Change";
 import { IdField, RelationField, remember } from "../tuples/fields";
 import {
@@ -377,7 +378,7 @@ function OtherPermissions({ question }: { question: Question }) {
   const { href } = useSession();
   const { permission: _, ...request } = checkOf(question);
   const query = useRead(["permissions", request], (tenant, options) =>
-    api.permissions.listPermissions({ tenant, ...request, consistency: latest }, options),
+    api.permissions.listPermissions({ tenant, ...request, ...everything, consistency: latest }, options),
   );
   const others = query.data?.permissions.filter((p) => p.name !== question.permission && p.decision === Decision.ALLOWED) ?? [];
   if (query.error) return <ErrorAlert error={query.error} retry={query.refetch} />;

@@ -75,8 +75,8 @@ export function Review() {
 const ListCommands = () => (
   <Empty icon={Lock} title="A review needs the read and check scopes.">
     <p>Your key can only run checks. Use these commands to list who has a permission, and what a subject can access.</p>
-    <Command words={["list", "subjects", "OBJECT", "PERMISSION", "TYPE"]} />
-    <Command words={["list", "objects", "TYPE", "PERMISSION", "SUBJECT"]} />
+    <Command words={["list", "subjects", "OBJECT", "PERMISSION", "TYPE", "--include-conditional", "--include-errors"]} />
+    <Command words={["list", "objects", "TYPE", "PERMISSION", "SUBJECT", "--include-conditional", "--include-errors"]} />
   </Empty>
 );
 

@@ -32,6 +32,9 @@ interface Window {
   countOnly?: boolean;
 }
 
+/** The options for a list of everybody who might have access, which an administrator must see. */
+export const everything = { includeConditional: true, includeErrors: true };
+
 /** Reads a part of a list. */
 export async function list(
   tenant: string,
@@ -40,13 +43,13 @@ export async function list(
   options?: { signal: AbortSignal },
 ) {
   const { type, relation } = parseParts(kind);
-  const request = { tenant, permission, ...window, consistency: window.cursor ? undefined : latest };
+  const request = { tenant, permission, ...window, ...everything, consistency: window.cursor ? undefined : latest };
   const parts = object
     ? await collect(api.permissions.listSubjects({ ...request, object, subjectType: type, subjectRelation: relation }, options))
     : await collect(api.permissions.listObjects({ ...request, subject, type }, options));
   const rows = parts.flatMap<ListedSubject | ListedObject>((p) => ("subjects" in p ? p.subjects : p.objects));
-  const last = { exceptedCount: 0n, ...parts.at(-1)! };
-  return { rows: rows.map((r) => ({ ...r, type, relation })), next: last.cursor, last };
+  const last = { excludedCount: 0n, ...parts.at(-1)! };
+  return { rows: rows.map((r) => ({ excludedIds: [] as string[], ...r, type, relation })), next: last.cursor, last };
 }
 
 type Part = Awaited<ReturnType<typeof list>>;
@@ -66,7 +69,7 @@ export function AccessList({ listing }: { listing: Listing & { object: Named } }
     const [counted, first] = await Promise.all(
       [{ countOnly: true }, { limit: 1 }].map((w) => list(tenant, listing, { idPrefix, ...w }, options)),
     );
-    return totalOf(listing, counted.last, first.rows[0]?.id === "*");
+    return totalOf(listing, counted.last, counted.last.excludedCount > 0n || first.rows[0]?.id === "*");
   });
   const csv = useMutation({ mutationFn: async () => save(listing, (await list(tenant, listing, { idPrefix })).rows) });
   const { object, permission, kind } = listing;
@@ -115,14 +118,21 @@ export function AccessList({ listing }: { listing: Listing & { object: Named } }
             rowKey={nameOf}
             empty={query.pager.index ? <p className="muted">The list ends here.</p> : nothing}
             columns={[
-              { header: "Subject", cell: (row) => <Id of={row} /> },
+              {
+                header: "Subject",
+                cell: (row) => (
+                  <>
+                    <Id of={row} />
+                    <Exceptions wildcard={row} {...{ idPrefix, askOf }} />
+                  </>
+                ),
+              },
               { header: "Decision", cell: (row) => <RowDecision row={row} /> },
               {
                 header: "Through",
-                cell: (row) =>
-                  row.decision !== Decision.DENIED && (
-                    <Through subject={row.id === "*" ? { ...row, id: unnamedId } : row} {...{ permission, object }} token={last.token} />
-                  ),
+                cell: (row) => (
+                  <Through subject={row.id === "*" ? { ...row, id: unnamedId } : row} {...{ permission, object }} token={last.token} />
+                ),
               },
               { header: "Reason", align: "actions", cell: (row) => row.id !== "*" && <Link to={askOf(row)}>Why?</Link> },
             ]}
@@ -134,10 +144,31 @@ export function AccessList({ listing }: { listing: Listing & { object: Named } }
   );
 }
 
+// The number of exceptions that the row of a wildcard shows. A search or the CSV file finds the others.
+const shownExceptions = 10;
+
+/** Shows the exceptions to a wildcard, beginning with those that match the search. Each links to its check. */
+function Exceptions({ wildcard, idPrefix, askOf }: { wildcard: Row; idPrefix: string; askOf: (subject: Named) => string }) {
+  const ids = wildcard.excludedIds;
+  if (!ids.length) return null;
+  const shown = [...ids.filter((id) => id.startsWith(idPrefix)), ...ids.filter((id) => !id.startsWith(idPrefix))].slice(0, shownExceptions);
+  return (
+    <div className="muted">
+      except{" "}
+      {shown.map((id, i) => (
+        <Fragment key={id}>
+          {i > 0 && ", "}
+          <Link to={askOf({ ...wildcard, id })}>{visible(id)}</Link>
+        </Fragment>
+      ))}
+      {ids.length > shown.length && ` and ${number(ids.length - shown.length)} more`}
+    </div>
+  );
+}
+
 function RowDecision({ row }: { row: Row }) {
   let note = row.missingContext.length ? `needs ${row.missingContext.join(", ")}` : "";
   if (row.error) note = sentence(row.error.message);
-  else if (row.decision === Decision.DENIED) note = "an exception";
   return (
     <>
       <DecisionBadge decision={row.decision} /> <span className="muted">{note}</span>
@@ -211,11 +242,11 @@ function Way({ way }: { way: Reason_Access }) {
 
 /** Describes the counts of a list. */
 function totalOf(listing: Listing, counted: Part["last"], hasWildcard: boolean) {
-  const { exceptedCount, conditionalCount, undecidedCount } = counted;
-  const named = counted.count - exceptedCount - (hasWildcard ? 1n : 0n);
+  const { excludedCount, conditionalCount, undecidedCount } = counted;
+  const named = counted.count - (hasWildcard ? 1n : 0n);
   const noun = listing.kind.includes("#") ? "group" : "subject";
   const parts = hasWildcard
-    ? [`Every ${listing.kind}`, exceptedCount && `except ${number(exceptedCount)}`, named && `${count(named, noun)} listed by name`]
+    ? [`Every ${listing.kind}`, excludedCount && `except ${number(excludedCount)}`, named && `${count(named, noun)} listed by name`]
     : [count(named, noun)];
   return [...parts, conditionalCount && `${number(conditionalCount)} conditional`, undecidedCount && `${number(undecidedCount)} undecided`]
     .filter(Boolean)
@@ -224,11 +255,12 @@ function totalOf(listing: Listing, counted: Part["last"], hasWildcard: boolean) 
 
 /** Downloads a list. Every name begins with a type, so a spreadsheet cannot mistake it for a formula. */
 function save(listing: Listing, rows: Row[]) {
-  const lines = rows.map((r) =>
-    [nameOf(r), r.error ? "error" : Decision[r.decision].toLowerCase(), r.missingContext.join(" ")]
-      .map((text) => `"${text.replaceAll('"', '""')}"`)
-      .join(","),
-  );
+  const listed = new Set(rows.map((r) => r.id));
+  const records = rows.flatMap((r) => [
+    [nameOf(r), r.error ? "error" : Decision[r.decision].toLowerCase(), r.missingContext.join(" ")],
+    ...r.excludedIds.filter((id) => !listed.has(id)).map((id) => [nameOf({ ...r, id }), "excluded", ""]),
+  ]);
+  const lines = records.map((record) => record.map((text) => `"${text.replaceAll('"', '""')}"`).join(","));
   const text = ["subject,decision,missing_context", ...lines, ""].join("\r\n");
   download(`${parseParts(listing.kind).type}-${listing.permission}.csv`, text, "text/csv");
 }

@@ -1,0 +1,72 @@
+package authz
+
+import (
+	"context"
+	"fmt"
+	"slices"
+)
+
+// Include says which results a list has besides the allowed ones. With the zero value, a list omits
+// conditional results, and fails at a result that cannot be evaluated.
+type Include struct {
+	// Conditional includes the results whose decision is conditional.
+	Conditional bool
+	// Errors includes the results that cannot be evaluated, each with its error.
+	Errors bool
+	// Denied includes the exceptions to a wildcard as results that follow it, instead of in its field
+	// Excluded. A limit or a prefix can then separate the wildcard from its exceptions.
+	Denied bool
+}
+
+// IncludeAll is for the APIs that have their own rules for the results of a list.
+var IncludeAll = Include{Conditional: true, Errors: true, Denied: true}
+
+// omits reports whether a list leaves out a result with this decision and error, and counts it as Omitted.
+func (i Include) omits(d Decision, err error) bool {
+	return d == Conditional && err == nil && !i.Conditional
+}
+
+// digestText returns a text that identifies i in the digest of a request.
+func (i Include) digestText() string {
+	text := []byte("---")
+	for n, isSet := range []bool{i.Conditional, i.Errors, i.Denied} {
+		if isSet {
+			text[n] = '+'
+		}
+	}
+	return string(text)
+}
+
+// Omitted describes the conditional results that a list has left out.
+type Omitted struct {
+	Count int64
+	// Missing lists the caveat parameters that these results depend on, sorted.
+	Missing []string
+}
+
+// add counts a result that depends on the parameters in missing.
+func (o *Omitted) add(missing []string) {
+	o.Count++
+	for _, name := range missing {
+		if i, found := slices.BinarySearch(o.Missing, name); !found {
+			// Clip makes Insert copy the slice, which an earlier message may still refer to.
+			o.Missing = slices.Insert(slices.Clip(o.Missing), i, name)
+		}
+	}
+}
+
+// resultError returns the error of a list that fails because the result with this ID cannot be
+// evaluated. The ID is empty if the list only counts.
+func resultError(ctx context.Context, id string, err error) *Error {
+	e := *questionErrorFor(ctx, err)
+	if id == "" {
+		e.Message = "cannot evaluate a result of the list: " + e.Message
+	} else {
+		e.Message = fmt.Sprintf("cannot evaluate the result %q: %s", truncate(id), e.Message)
+	}
+	if e.Fix != "" {
+		e.Fix += "; "
+	}
+	e.Fix += "to get the other results, ask the list to include errors"
+	return &e
+}

@@ -1,0 +1,56 @@
+// The options and results of lists.
+
+import { decodeResult, type Result } from "./model.js";
+import type { QueryOptions } from "./options.js";
+import type * as wire from "./wire.js";
+
+/** A list has only allowed results, unless these options ask for more. If they do, test "allowed" of each result. */
+export interface ListOptions extends QueryOptions {
+  /** Also returns the results whose decision is conditional. */
+  readonly includeConditional?: boolean;
+  /** Returns a result that cannot be evaluated with its error, instead of failing the list. */
+  readonly includeErrors?: boolean;
+}
+
+export interface PageOptions extends ListOptions {
+  /** The maximum number of results. By default, the page has the whole list. */
+  readonly limit?: number;
+  /** The cursor of the previous page of the same list. The list continues at that page's revision, and ignores the consistency. */
+  readonly cursor?: string | undefined;
+}
+
+/** One result of a list. */
+export interface Listed extends Result {
+  /** The ID of an object or a subject, or the name of a permission. The subject "*" stands for all subjects except those in excludedIds. */
+  readonly id: string;
+  /** All exceptions to the wildcard: the subjects whose own check is denied, conditional or fails. It is empty for other results. */
+  readonly excludedIds: readonly string[];
+}
+
+export interface ListPage {
+  readonly results: Listed[];
+  /** Continues the list after this page. It is empty after the last page. */
+  readonly cursor: string;
+  /** The consistency token of the revision that is listed. */
+  readonly token: string;
+  /** The number of conditional results that were left out because includeConditional was not set. */
+  readonly omitted: number;
+  /** The caveat parameters that the omitted results depend on. */
+  readonly missing: readonly string[];
+}
+
+type Item = Pick<wire.ListedSubject, "id" | "decision" | "missingContext" | "error"> & { excludedIds?: string[] };
+
+/** Translates a result. It throws the result's error, unless the caller has asked for errors. */
+export function decodeListed(item: Item, { includeErrors }: ListOptions): Listed {
+  const result = decodeResult(item);
+  if (result.error && !includeErrors) throw result.error;
+  return { id: item.id, ...result, excludedIds: item.excludedIds ?? [] };
+}
+
+export function decodePage(
+  items: Item[], response: { cursor?: string; token: string; omittedCount: string; missingContext: string[] }, options: ListOptions,
+): ListPage {
+  const { cursor = "", token, omittedCount, missingContext: missing } = response;
+  return { results: items.map((item) => decodeListed(item, options)), cursor, token, omitted: Number(omittedCount), missing };
+}

@@ -1,0 +1,361 @@
+//go:build external
+
+package clienttest
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/replica"
+	schemapkg "github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/oracletest"
+	"github.com/pemba-authz/pemba/test/process"
+	"github.com/pemba-authz/pemba/test/random"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A listQuery is the argument of the command "list". It lacks the object's ID for a list of objects, the
+// subject's ID for a list of subjects, and the permission for a list of permissions.
+type listQuery struct {
+	Tenant      string         `json:"tenant"`
+	Token       string         `json:"token"`
+	Type        string         `json:"type"`
+	ID          string         `json:"id"`
+	Permission  string         `json:"permission"`
+	SubjectType string         `json:"subjectType"`
+	SubjectID   string         `json:"subjectId"`
+	Context     map[string]any `json:"context"`
+	// Limit is the page size. If it is 0, the driver uses the client's simplest call that takes the options.
+	Limit       int  `json:"limit"`
+	Conditional bool `json:"conditional"`
+	Errors      bool `json:"errors"`
+}
+
+// A listAnswer is the answer to the command "list". Only a query with a limit has Omitted and Missing.
+type listAnswer struct {
+	Results []listResult `json:"results"`
+	Omitted int          `json:"omitted"`
+	Missing []string     `json:"missing"`
+}
+
+type listResult struct {
+	ID string `json:"id"`
+	// Outcome is the decision, or "error".
+	Outcome  string   `json:"outcome"`
+	Excluded []string `json:"excluded"`
+}
+
+func outcomeOf(d client.Decision, err error) string {
+	if err != nil {
+		return "error"
+	}
+	return d.String()
+}
+
+// A lister is a client or a replica.
+type lister interface {
+	ListObjects(context.Context, client.ListObjectsRequest) iter.Seq2[client.Listed, error]
+	ListSubjects(context.Context, client.ListSubjectsRequest) iter.Seq2[client.Listed, error]
+}
+
+// list QUERY reads all pages of a list. The query and the answer are JSON.
+func (d *goDriver) list(args []string) (string, error) {
+	var q listQuery
+	if err := json.Unmarshal([]byte(args[0]), &q); err != nil {
+		return "", err
+	}
+	return listWith(d.ctx, d.client, d.client, q)
+}
+
+// listWith runs the command "list" with l, or with c for permissions.
+func listWith(ctx context.Context, c *client.Client, l lister, q listQuery) (string, error) {
+	object, subject := tuple.Object{Type: q.Type, ID: q.ID}, tuple.Subject{Type: q.SubjectType, ID: q.SubjectID}
+	var answer listAnswer
+	var page *client.Page
+	if q.Limit > 0 {
+		page = &client.Page{}
+	}
+	for cursor := ""; ; cursor = page.Cursor {
+		var results []client.Listed
+		var err error
+		switch {
+		case q.ID == "":
+			results, err = collect(l.ListObjects(ctx, client.ListObjectsRequest{
+				Tenant: q.Tenant, Consistency: client.AtLeast(q.Token), Type: q.Type, Permission: q.Permission, Subject: subject, Context: q.Context,
+				IncludeConditional: q.Conditional, IncludeErrors: q.Errors, Limit: q.Limit, Cursor: cursor, Page: page,
+			}))
+		case q.SubjectID == "":
+			results, err = collect(l.ListSubjects(ctx, client.ListSubjectsRequest{
+				Tenant: q.Tenant, Consistency: client.AtLeast(q.Token), Object: object, Permission: q.Permission, SubjectType: q.SubjectType, Context: q.Context,
+				IncludeConditional: q.Conditional, IncludeErrors: q.Errors, Limit: q.Limit, Cursor: cursor, Page: page,
+			}))
+		default:
+			results, err = c.ListPermissions(ctx, client.ListPermissionsRequest{
+				Tenant: q.Tenant, Consistency: client.AtLeast(q.Token), Object: object, Subject: subject, Context: q.Context,
+				IncludeConditional: q.Conditional, IncludeErrors: q.Errors, Page: page,
+			})
+		}
+		if err != nil {
+			return "", err
+		}
+		for _, r := range results {
+			answer.Results = append(answer.Results, listResult{r.ID, outcomeOf(r.Decision, r.Err), r.ExcludedIDs})
+		}
+		if page != nil {
+			answer.Omitted += page.Omitted
+			answer.Missing = append(answer.Missing, page.Missing...)
+		}
+		if page == nil || page.Cursor == "" {
+			text, err := json.Marshal(answer)
+			return string(text), err
+		}
+	}
+}
+
+func collect(list iter.Seq2[client.Listed, error]) (results []client.Listed, err error) {
+	for l, err := range list {
+		if err != nil {
+			return nil, err
+		}
+		results = append(results, l)
+	}
+	return results, nil
+}
+
+// stranger is an ID that no random tuple has, so only a wildcard can give it access.
+const stranger = "stranger"
+
+// A listCase is a list, with the check of each ID that could be in it.
+type listCase struct {
+	query  listQuery
+	checks map[string]client.BatchResult
+}
+
+// count returns the number of checks that have the outcome.
+func (c *listCase) count(outcome string) (n int) {
+	for _, r := range c.checks {
+		if outcomeOf(r.Decision, r.Err) == outcome {
+			n++
+		}
+	}
+	return n
+}
+
+// hasException reports whether the wildcard is allowed and some subject has the outcome.
+func (c *listCase) hasException(outcome string) bool {
+	return c.checks[stranger].Decision == client.Allowed && c.count(outcome) > 0
+}
+
+// verify returns what is wrong with the answer of a driver, or nil.
+func (c *listCase) verify(text string) error {
+	q := c.query
+	mustFail := !q.Errors && c.count("error") > 0
+	if hasFailed := strings.HasPrefix(text, "error "); hasFailed != mustFail {
+		return fmt.Errorf("the list has failed: %t, want %t", hasFailed, mustFail)
+	} else if hasFailed {
+		return nil
+	}
+	var answer listAnswer
+	if err := json.Unmarshal([]byte(text), &answer); err != nil {
+		return err
+	}
+	listed := map[string]listResult{}
+	for _, r := range answer.Results {
+		_, isRepeated := listed[r.ID]
+		if _, isKnown := c.checks[r.ID]; isRepeated || !isKnown && r.ID != tuple.Wildcard || r.Outcome == "denied" {
+			return fmt.Errorf("%s is repeated, unknown or denied", r.ID)
+		}
+		listed[r.ID] = r
+	}
+	omitted, missing := 0, []string{}
+	for id, check := range c.checks {
+		want := outcomeOf(check.Decision, check.Err)
+		if want == "conditional" && !q.Conditional {
+			want, missing = "denied", append(missing, check.Missing...)
+			omitted++
+		}
+		got := "denied"
+		wildcard, hasWildcard := listed[tuple.Wildcard]
+		isExcluded := slices.Contains(wildcard.Excluded, id)
+		if r, ok := listed[id]; ok {
+			got = r.Outcome
+		} else if hasWildcard && !isExcluded {
+			got = wildcard.Outcome
+		}
+		if got != want {
+			return fmt.Errorf("the list says that %s is %s, want %s", id, got, want)
+		}
+		if wildcard.Outcome == "allowed" && isExcluded == (want == "allowed") {
+			return fmt.Errorf("%s is %s, and is an exception: %t", id, want, isExcluded)
+		}
+	}
+	if q.Limit == 0 {
+		return nil
+	}
+	// One omitted wildcard can stand for several conditional subjects.
+	if _, isOfSubjects := c.checks[stranger]; answer.Omitted > omitted || answer.Omitted < omitted && (!isOfSubjects || answer.Omitted == 0) {
+		return fmt.Errorf("got %d omitted results, want %d", answer.Omitted, omitted)
+	}
+	slices.Sort(missing)
+	slices.Sort(answer.Missing)
+	if got, want := slices.Compact(answer.Missing), slices.Compact(missing); !slices.Equal(got, want) {
+		return fmt.Errorf("got the missing context %v, want %v", got, want)
+	}
+	return nil
+}
+
+// randomSchema returns a random schema. Wildcards rarely have exceptions in such a schema, so a last
+// definition subtracts bans from grants. Both accept wildcards, caveats and usersets of the other definitions.
+func randomSchema(r *rand.Rand) *schemapkg.Schema {
+	s := random.Schema(r, random.Everything)
+	user := s.Definitions[0].Name
+	types := []string{user}
+	for _, c := range s.Caveats {
+		types = append(types, user+" with "+c.Name)
+	}
+	for _, d := range s.Definitions {
+		if len(d.Relations) > 0 {
+			types = append(types, d.Name+"#"+d.Relations[r.IntN(len(d.Relations))].Name)
+		}
+	}
+	wildcards := user + ":*"
+	if len(s.Caveats) > 0 {
+		wildcards += " | " + user + ":* with " + s.Caveats[0].Name
+	}
+	const format = "%s\ndefinition poster {\n relation grant: %s | %s\n relation ban: %[2]s\n permission view = grant - ban\n}"
+	return harness.Must(schemapkg.Parse(fmt.Sprintf(format, schemapkg.Print(s), strings.Join(types, " | "), wildcards)))
+}
+
+// randomLists creates a tenant with a random schema and random tuples. It returns those of its lists in
+// which some result is conditional, fails, or is an exception to a wildcard.
+func randomLists(t *testing.T, admin *client.Client, r *rand.Rand, tenant string) (cases []listCase) {
+	s := randomSchema(r)
+	harness.Must(admin.CreateTenant(t.Context(), tenant))
+	harness.Must(admin.WriteSchema(t.Context(), client.WriteSchemaRequest{Tenant: tenant, Schema: schemapkg.Print(s)}))
+	write := client.WriteRequest{Tenant: tenant}
+	for _, stored := range random.Tuples(r, s, 250, false) {
+		if stored.Expires != 0 {
+			// No tuple may expire between a check and a list.
+			stored.Expires += random.Begin
+		}
+		write.Updates = append(write.Updates, client.Update{Op: client.Touch, Tuple: stored})
+	}
+	if len(write.Updates) == 0 {
+		return nil
+	}
+	base := listQuery{Tenant: tenant, Token: harness.Must(admin.Write(t.Context(), write)).Token, SubjectType: s.Definitions[0].Name, Context: random.Context(r, s)}
+	var ids []string
+	for _, o := range random.Objects("") {
+		ids = append(ids, o.ID)
+	}
+	// add checks q with each of the candidates in the place of the field that q lacks.
+	add := func(q listQuery, candidates []string) {
+		batch := client.BatchRequest{Tenant: tenant, Consistency: client.AtLeast(q.Token)}
+		for _, id := range candidates {
+			batch.Questions = append(batch.Questions, client.Question{
+				Object: tuple.Object{Type: q.Type, ID: cmp.Or(q.ID, id)}, Permission: cmp.Or(q.Permission, id),
+				Subject: tuple.Subject{Type: q.SubjectType, ID: cmp.Or(q.SubjectID, id)}, Context: q.Context,
+			})
+		}
+		c := listCase{query: q, checks: map[string]client.BatchResult{}}
+		for i, result := range harness.Must(admin.BatchCheck(t.Context(), batch)).Results {
+			c.checks[candidates[i]] = result
+		}
+		// If every permission fails, the server may take the request itself for invalid.
+		if failed := c.count("error"); failed < len(candidates) && failed+c.count("conditional") > 0 || c.hasException("denied") {
+			cases = append(cases, c)
+		}
+	}
+	for _, d := range s.Definitions {
+		base.Type = d.Name
+		for _, relation := range d.Relations {
+			objects := base
+			objects.Permission, objects.SubjectID = relation.Name, ids[r.IntN(len(ids))]
+			add(objects, ids)
+			for _, id := range ids {
+				subjects := base
+				subjects.Permission, subjects.ID = relation.Name, id
+				add(subjects, append(slices.Clone(ids), stranger))
+			}
+		}
+		if names := s.Permissions(d); len(names) > 0 {
+			permissions := base
+			permissions.ID, permissions.SubjectID = ids[r.IntN(len(ids))], ids[r.IntN(len(ids))]
+			add(permissions, names)
+		}
+	}
+	return cases
+}
+
+// TestRandomLists compares the lists of every client, of replicas and of an edge with checks.
+func TestRandomLists(t *testing.T) {
+	t.Parallel()
+	c := startSingle(t, "", "--data-dir", filepath.Join(t.TempDir(), "data"))
+	var cases []listCase
+	edgeArgs := []string{"serve", "--admin-addr", "off", "--follow", c.addrs[0]}
+	oracletest.ForEachSeed(t, 16, func(seed uint64) {
+		r, tenant := rand.New(rand.NewPCG(seed, 0)), fmt.Sprint("seed", seed)
+		edgeArgs = append(edgeArgs, "--tenant", tenant)
+		for _, one := range randomLists(t, c.admin, r, tenant) {
+			one.query.Limit = r.IntN(3)
+			if r.IntN(3) == 0 {
+				one.query.Conditional, one.query.Errors = r.IntN(3) > 0, r.IntN(3) > 0
+			}
+			cases = append(cases, one)
+		}
+	})
+	counts := map[string]int{}
+	for _, one := range cases {
+		counts["conditional results"] += one.count("conditional")
+		counts["errors"] += one.count("error")
+		for _, outcome := range []string{"denied", "conditional"} {
+			if one.hasException(outcome) {
+				counts["wildcards with "+outcome+" exceptions"]++
+			}
+		}
+	}
+	t.Logf("%d lists with %v", len(cases), counts)
+	if !testing.Short() && (len(counts) < 4 || counts["errors"] == 0) {
+		t.Fatal("want errors, and wildcards with both kinds of exceptions")
+	}
+
+	compare := func(t *testing.T, ask func(listQuery) string) {
+		for _, one := range cases {
+			answer := ask(one.query)
+			if err := one.verify(answer); err != nil {
+				t.Fatalf("%v\nquery:  %+v\nanswer: %s\nchecks: %+v", err, one.query, answer, one.checks)
+			}
+		}
+	}
+	forEachClient(t, func(t *testing.T, name string) {
+		s := startSession(t, c, name)
+		s.want("connect default 120 - "+c.addrs[0], "ok")
+		compare(t, func(q listQuery) string { return s.ask("list " + string(harness.Must(json.Marshal(q)))) })
+	})
+	t.Run("Edge", func(t *testing.T) {
+		edge := c.dial(process.StartNode(t, process.Pemba(t, edgeArgs...)).AwaitReady())
+		defer edge.Close()
+		compare(t, func(q listQuery) string { return orError(listWith(t.Context(), edge, edge, q)) })
+	})
+	t.Run("Replica", func(t *testing.T) {
+		replicas := map[string]*replica.Replica{}
+		compare(t, func(q listQuery) string {
+			if replicas[q.Tenant] == nil {
+				r := harness.Must(replica.Open(t.Context(), c.admin, replica.Config{Tenant: q.Tenant}))
+				t.Cleanup(func() { r.Close() })
+				replicas[q.Tenant] = r
+			}
+			return orError(listWith(t.Context(), c.admin, replicas[q.Tenant], q))
+		})
+	})
+}
