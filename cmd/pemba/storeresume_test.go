@@ -212,7 +212,7 @@ func TestStoreMove_RemembersItsCopiesAfterADisturbedComparison(t *testing.T) {
 				}
 				return false
 			})
-			startStoreMove(t.Context(), proxy, target, "--parallel", "1").expect(t, test.status, last.id+" equals")
+			startStoreMove(t.Context(), proxy, target, "--parallel", "1").expect(t, test.status, "to tenant "+last.id)
 			if first.at(target).exists() {
 				first.at(target).call("DELETE", "", "", nil)
 			}
@@ -272,23 +272,51 @@ func TestStoreMove_NeverUndoesTheCutover(t *testing.T) {
 				}
 				return shop.at(target).content()
 			}
-			startStoreMove(t.Context(), from, target).expect(t, cli.ExitOK, "equals the source")
-			ctx, interrupt := interruptible(t)
-			forgotten := startStoreMove(ctx, from, target, "--follow")
+			startStoreMove(t.Context(), from, target).expect(t, cli.ExitOK, "ready to cut over all 2 stores")
+			forgotten := startStoreMove(t.Context(), from, target, "--follow")
 			<-forgotten.following
 			write(shop.at(target))
 			want, added := state(), newCustomer(t, source)
 			shop.write("deletes", "", eveViews)
 			shop.write("writes", "", eveViews, "doc:c viewer user:eve")
-			forgotten.await(t, "was not copied")
-			interrupt()
-			forgotten.expect(t, cli.ExitError, "could undo revocations", "2 of 3 stores", other.id+" equals")
-			startStoreMove(t.Context(), from, target).expect(t, cli.ExitError, "could undo revocations", "2 of 3 stores")
+			forgotten.expect(t, cli.ExitError, "could undo revocations", other.id+`" was left alone`)
+
+			// Applications may have been reading the other store in pemba.
+			wantOther := other.at(target).content()
+			other.write("writes", "", "doc:d viewer user:eve")
+			other.model(olderModel)
+			startStoreMove(t.Context(), from, target).expect(t, cli.ExitError, "could undo revocations", "3 of 3 stores", "--store "+other.id)
 			if got := state(); got != want || added.at(target).exists() {
 				t.Errorf("got %s, want %s and no new store", got, want)
 			}
-			startStoreMove(t.Context(), from, target, "--store", added.id).expect(t, cli.ExitOK, "equals the source")
+			if got := other.at(target).content(); got != wantOther {
+				t.Errorf("got %s in the store that was only read, want %s", got, wantOther)
+			}
+			for _, s := range []fgaStore{other, added} {
+				startStoreMove(t.Context(), from, target, "--store", s.id).expect(t, cli.ExitOK, "ready to cut over tenant "+s.id)
+			}
+			checkMoved(t, target, other, added)
 		})
+	}
+}
+
+func TestStoreMove_StopsRepairingWhenItSeesACutover(t *testing.T) {
+	source, target := openFGASource(t), openServer(t)
+	first, last := newCustomer(t, source), newCustomer(t, source)
+	startStoreMove(t.Context(), "http://"+source, target).expect(t, cli.ExitOK, "equals the source")
+	want := last.at(target).content()
+	last.write("writes", "", "doc:b viewer user:eve")
+	// The cutover happens after the run has inspected both tenants.
+	var once sync.Once
+	proxy := proxyTo(t, source, func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.URL.Path == "/stores/"+first.id+"/read" {
+			once.Do(func() { first.at(target).write("deletes", "", eveViews) })
+		}
+		return false
+	})
+	startStoreMove(t.Context(), proxy, target, "--parallel", "1").expect(t, cli.ExitError, last.id+`" was left alone`)
+	if got := last.at(target).content(); got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

@@ -79,7 +79,8 @@ func newMigrateOpenFGACommand(env *cli.Env) *cobra.Command {
 		Long: `Copy all stores from a running OpenFGA, or the one in --store. URL is the address of its HTTP API.
 Each store becomes a tenant named after the store ID, with its models, assertions and tuples. The
 command also copies stores that are created while it runs, and reports deleted ones as
-differences.
+differences. Once another client has changed any of the stores in pemba, the command writes only
+to a store that --store names.
 
 ` + moveHelp,
 		Example: "  pemba migrate openfga https://openfga:8080 --from-key-file openfga.key --follow",

@@ -116,7 +116,7 @@ func (p *movePrinter) explain(err error) *cli.HintError {
 	if p.hasStores {
 		again += " with --store " + conflict.Tenant
 	}
-	hint := "if you have not cut over, and want to copy it anyway, " + again
+	hint := "if it has not been cut over, and you want to copy it anyway, " + again
 	switch conflict.Conflict {
 	case migrate.TakenOver:
 		hint = "the other run continues the migration"
@@ -158,6 +158,11 @@ func (p *movePrinter) printResults(results []migrate.Result) error {
 		p.printf("do not cut over yet; fix the above, and %s", resumeHint)
 		return cli.ExitStatus(cli.ExitNo)
 	}
+	migrated := "tenant " + results[0].Tenant
+	if len(results) > 1 {
+		migrated = fmt.Sprintf("all %d stores", len(results))
+	}
+	cli.Println(p.stdio.Err, cli.Good.Textf("ready to cut over %s", migrated), ": point your applications at pemba, and then lift the write freeze")
 	return nil
 }
 

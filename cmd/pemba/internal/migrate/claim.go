@@ -96,8 +96,24 @@ func (m *move) requireNoSchema(ctx context.Context, token string) error {
 	return err
 }
 
-// write sends r under the move's claim.
+// requireNoCutover returns a *ConflictError if the migration has seen a cutover of any tenant.
+func (m *move) requireNoCutover() error {
+	if m.migration.isCutOver.Load() {
+		return &ConflictError{m.tenant, AfterCutover}
+	}
+	return nil
+}
+
+// write changes the tenant's data, unless the migration has seen a cutover.
 func (m *move) write(ctx context.Context, r *pb.WriteMigrationRequest) error {
+	if err := m.requireNoCutover(); err != nil {
+		return err
+	}
+	return m.send(ctx, r)
+}
+
+// send sends r under the move's claim.
+func (m *move) send(ctx context.Context, r *pb.WriteMigrationRequest) error {
 	r.Tenant, r.RunId = m.tenant, string(m.claim)
 	_, err := tenantService(m.migration.client).WriteMigration(ctx, r)
 	if err != nil && !client.IsTemporary(err) {
@@ -111,7 +127,7 @@ func (m *move) write(ctx context.Context, r *pb.WriteMigrationRequest) error {
 // takeOver stores a new claim, which makes all writes under earlier claims fail.
 func (m *move) takeOver(ctx context.Context, verifiedThrough string) error {
 	m.renewClaim(verifiedThrough)
-	if err := m.write(ctx, &pb.WriteMigrationRequest{TakeOver: true}); err != nil {
+	if err := m.send(ctx, &pb.WriteMigrationRequest{TakeOver: true}); err != nil {
 		return err
 	}
 	m.hasClaimed.Store(true)

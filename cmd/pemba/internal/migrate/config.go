@@ -127,7 +127,7 @@ const (
 	Deleted
 	// TakenOver means that a later run of the migration has taken over.
 	TakenOver
-	// AfterCutover means that the tenant does not exist, and that another tenant has a conflict.
+	// AfterCutover means that another tenant has a conflict, so applications may already use this one, too.
 	AfterCutover
 )
 
@@ -143,6 +143,6 @@ func (e *ConflictError) Error() string {
 		Written:      "was written to by another client, so migrating to it again could undo revocations",
 		Deleted:      "was deleted in pemba after it had been copied, so copying it again could undo revocations",
 		TakenOver:    "was taken over by another run of this command",
-		AfterCutover: "was not copied, because other clients already write to these stores in pemba, and may have deleted it on purpose",
+		AfterCutover: "was left alone, because another client has changed one of these stores in pemba, so migrating could undo revocations",
 	}[e.Conflict])
 }

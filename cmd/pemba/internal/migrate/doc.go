@@ -6,6 +6,7 @@
 // fresh in between, but the verdict never depends on it.
 //
 // Every write to a complete tenant goes through TenantService.WriteMigration, which fails once another client has written to it.
+// A migration that notices this stops writing to its other tenants, too.
 //
 // The package prints nothing, and tells a Reporter what happens. It serves the CLI, so its errors name the flags that would fix them.
 package migrate

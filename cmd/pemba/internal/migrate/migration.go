@@ -44,8 +44,8 @@ type migration struct {
 	// moves has the moves by tenant. Only the goroutine of run uses it.
 	moves map[string]*move
 
-	// isCutOver is set once another client has changed one of the tenants. A missing tenant may then have been deleted on
-	// purpose, so no new ones are copied.
+	// isCutOver is set once another client has changed one of the tenants. Applications may then depend on the other tenants too,
+	// even if they have only read them so far, and a missing tenant may have been deleted on purpose. So no more data is written.
 	isCutOver atomic.Bool
 }
 
@@ -161,6 +161,9 @@ func (g *migration) refresh(ctx context.Context) error {
 			g.isCutOver.Store(true)
 		}
 	}
+	for _, m := range moves {
+		m.conflict = cmp.Or(m.conflict, m.requireNoCutover())
+	}
 	return nil
 }
 
@@ -206,10 +209,20 @@ func (g *migration) compare(ctx context.Context) error {
 		}
 	}
 	if newest != "" && g.server.isWhole {
-		moves = slices.DeleteFunc(moves, func(m *move) bool { return m.conflict != nil })
-		step(func(m *move) error { return m.takeOver(ctx, max(newest, m.claim.verifiedThrough())) })
+		g.recordVerified(ctx, moves, newest)
 	}
 	return context.Cause(ctx)
+}
+
+// recordVerified stores in the claims of this run that all stores up to newest have been copied. It changes no data, and it
+// also runs after a cutover, because later runs need the claims to recognize deleted stores.
+func (g *migration) recordVerified(ctx context.Context, moves []*move, newest string) {
+	g.inParallel(len(moves), func(i int) {
+		m := moves[i]
+		if m.hasClaimed.Load() && (m.conflict == nil || conflictOf(m.conflict) == AfterCutover) {
+			m.result.Err = cmp.Or(m.result.Err, m.takeOver(ctx, max(newest, m.claim.verifiedThrough())))
+		}
+	})
 }
 
 // noteConflict sets g.isCutOver if err shows that another client has written to a tenant. It returns err.

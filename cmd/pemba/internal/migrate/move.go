@@ -1,6 +1,7 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -97,12 +98,12 @@ func (m *move) checkTuples(state *snapshot) error {
 // update creates or takes over the tenant, and then compares it with the snapshot and repairs it.
 func (m *move) update(ctx context.Context, state *snapshot) error {
 	tenant, err := m.inspect(ctx)
-	switch {
-	case err != nil:
+	if err := cmp.Or(err, m.requireNoCutover()); err != nil {
 		return err
-	case tenant.claim == "":
+	}
+	if tenant.claim == "" {
 		err = m.copy(ctx, state, tenant.exists)
-	default:
+	} else {
 		err = m.takeOver(ctx, tenant.claim.verifiedThrough())
 	}
 	if err != nil {
@@ -138,9 +139,6 @@ func (m *move) update(ctx context.Context, state *snapshot) error {
 // is deleted first.
 func (m *move) copy(ctx context.Context, state *snapshot, exists bool) error {
 	g := m.migration
-	if g.isCutOver.Load() {
-		return &ConflictError{m.tenant, AfterCutover}
-	}
 	m.renewClaim("")
 	clear(m.copiedModels)
 	r := restore{client: g.client, counter: &sharedCounter{total: &g.counters.written}, request: &pb.BeginRestoreRequest{
@@ -164,10 +162,10 @@ func (m *move) copy(ctx context.Context, state *snapshot, exists bool) error {
 	if err == nil && state.schema != "" {
 		tuples, err = r.importTuples(ctx, state.tuples, "")
 	}
-	if err == nil {
-		_, err = r.finish(ctx, tuples)
+	if err := cmp.Or(err, m.requireNoCutover()); err != nil {
+		return err
 	}
-	if err != nil {
+	if _, err := r.finish(ctx, tuples); err != nil {
 		return err
 	}
 	m.hasClaimed.Store(true)
