@@ -44,20 +44,26 @@ var (
 )
 
 const (
-	rehearsalModel = `type user
+	rehearsalModel = `type spare
+type user
 type doc
   relations
     define viewer: [user, user with small]
-    define banned: [user]
+    define banned: [user, user with listed]
     define view: viewer but not banned
 condition small(n: int, most: int) {
   n < most
+}
+condition listed(n: int, numbers: list<int>) {
+  n in numbers
 }`
-	rehearsalSchema = `definition user {}
+	rehearsalSchema = `definition spare {}
+definition user {}
 caveat small(n int, most int) { n < most }
+caveat listed(n int, numbers list<int>) { n in numbers }
 definition doc {
 	relation viewer: user | user with small
-	relation banned: user
+	relation banned: user | user with listed
 	permission view = viewer - banned
 }`
 )
@@ -112,12 +118,13 @@ func (r *rehearsal) change(server *realPeer, store, op string, tuples ...rehears
 	}
 }
 
-// writeSchema writes the schema or model, with another name for the type "spare".
-func (r *rehearsal) writeSchema(server *realPeer, store, spare string) {
+// writeSchema writes the schema or model. renames has pairs of an old and a new name.
+func (r *rehearsal) writeSchema(server *realPeer, store string, renames ...string) {
+	rename := strings.NewReplacer(renames...).Replace
 	if r.isOpenFGA() {
-		server.post(store+"/authorization-models", protojson.Format(openfgatest.ModelOf(r.t, "", "type "+spare+"\n"+rehearsalModel)))
+		server.post(store+"/authorization-models", protojson.Format(openfgatest.ModelOf(r.t, "", rename(rehearsalModel))))
 	} else {
-		server.post(store+"/schema/write", fmt.Sprintf(`{"schema":%q}`, "definition "+spare+" {}\n"+rehearsalSchema))
+		server.post(store+"/schema/write", fmt.Sprintf(`{"schema":%q}`, rename(rehearsalSchema)))
 	}
 }
 
@@ -127,7 +134,7 @@ func (r *rehearsal) addStore(server *realPeer, n int) string {
 	if r.isOpenFGA() {
 		store = "/stores/" + ulidPattern.FindString(server.post("/stores", `{"name":"customer"}`))
 	}
-	r.writeSchema(server, store, "spare")
+	r.writeSchema(server, store)
 	tuples := make([]rehearsalTuple, n)
 	for i := range tuples {
 		switch i % 10 {
@@ -183,7 +190,7 @@ func (r *rehearsal) tuples(server *realPeer, store string) []string {
 			return slices.Sorted(maps.Keys(found))
 		}
 	}
-	reply := server.post(store+"/relationships/exportbulk", `{"consistency":{"fullyConsistent":true}}`)
+	reply := server.post(store+"/relationships/exportbulk", `{"consistency":{"fullyConsistent":true},"optionalLimit":100}`)
 	for messages := json.NewDecoder(strings.NewReader(reply)); messages.More(); {
 		var message struct{ Result json.RawMessage }
 		page := &v1.ExportBulkRelationshipsResponse{}
@@ -280,17 +287,23 @@ func (r *rehearsal) rollBack(args ...string) *process.Process {
 	return process.Start(r.t, cmd)
 }
 
-func rehearse(t *testing.T, old *realPeer, stores int) {
+// newRehearsal returns a rehearsal with the node at target, which the migration reaches through addr.
+func newRehearsal(t *testing.T, old *realPeer, target, addr string) *rehearsal {
 	seed, _ := harness.Simulation(t)
-	target := openServer(t)
-	toPemba := faultproxy.Start(t, target)
-	r := &rehearsal{t: t, old: old, pemba: &realPeer{t: t, api: old.api, url: "http://" + target, addr: toPemba.Addr()}, random: rand.New(rand.NewPCG(seed, 0))}
+	r := &rehearsal{t: t, old: old, pemba: &realPeer{t: t, api: old.api, url: "http://" + target, addr: addr}, random: rand.New(rand.NewPCG(seed, 0))}
 	r.link = faultproxy.Start(t, old.addr)
-	r.link.Delay(100 * time.Millisecond)
 	r.from = r.link.Addr()
 	if r.isOpenFGA() {
 		r.from = "http://" + r.from
 	}
+	return r
+}
+
+func rehearse(t *testing.T, old *realPeer, stores int) {
+	target := openServer(t)
+	toPemba := faultproxy.Start(t, target)
+	r := newRehearsal(t, old, target, toPemba.Addr())
+	r.link.Delay(100 * time.Millisecond)
 	for range stores {
 		r.stores = append(r.stores, r.addStore(old, *rehearsalTuples/stores))
 	}
@@ -316,7 +329,7 @@ func rehearse(t *testing.T, old *realPeer, stores int) {
 	start := time.Now()
 	freeze()
 	p.Signal(os.Interrupt)
-	r.wantExit(p, cli.ExitOK, "equals the source")
+	r.wantExit(p, cli.ExitOK, "ready to cut over")
 	t.Logf("write freeze of the cutover: %.1fs, estimated as %s", time.Since(start).Seconds(), p.Await(`will take about (\S+)`))
 	for _, store := range r.stores {
 		r.wantEqual(store, store, false, false, true, true, true)
@@ -324,7 +337,7 @@ func rehearse(t *testing.T, old *realPeer, stores int) {
 		r.change(r.pemba, store, "DELETE", rehearsalTuple{"banned", 0, 0}, rehearsalTuple{"viewer", 2, 0}, rehearsalTuple{"viewer", 3, 0})
 		r.change(r.pemba, store, "TOUCH", rehearsalTuple{"viewer", 1, 0}, rehearsalTuple{"viewer", 2, 3}, rehearsalTuple{"banned", 4, 0})
 	}
-	r.writeSchema(r.pemba, r.stores[0], "renamed")
+	r.writeSchema(r.pemba, r.stores[0], "spare", "renamed")
 	r.wantExit(r.migrate("--follow"), cli.ExitError, "could undo revocations")
 
 	// Roll back.
@@ -353,18 +366,84 @@ func rehearse(t *testing.T, old *realPeer, stores int) {
 	}
 }
 
-func TestRehearsal_OpenFGA(t *testing.T) {
+// banLarge bans one user from each of n documents. Each ban has a context with the given number of bytes.
+func (r *rehearsal) banLarge(server *realPeer, store string, n, bytes int) {
+	// The servers measure protobuf, in which each of these elements takes 11 bytes instead of 2.
+	context := `"listed","context":{"numbers":[0` + strings.Repeat(",0", bytes/11) + "]}"
+	for i := range n {
+		fields := strings.Replace(r.fields(rehearsalTuple{"banned", 10 * i, 9}, "relation"), `"small","context":{"most":9}`, context, 1)
+		if r.isOpenFGA() {
+			server.post(store+"/write", `{"deletes":{"on_missing":"ignore","tuple_keys":[{`+r.fields(rehearsalTuple{"banned", 10 * i, 0}, "relation")+`}]}}`)
+			server.post(store+"/write", `{"writes":{"tuple_keys":[{`+fields+`}]}}`)
+		} else {
+			server.post(store+"/relationships/write", `{"updates":[{"operation":"OPERATION_TOUCH","relationship":{`+fields+`}}]}`)
+		}
+	}
+}
+
+// rehearseRollback checks that the rollback script neither undoes a revocation nor loses a ban.
+func rehearseRollback(t *testing.T, old *realPeer) {
+	target := openServer(t)
+	r := newRehearsal(t, old, target, target)
+	store := r.addStore(old, 10)
+	r.stores = []string{store}
+	r.wantExit(r.migrate(), cli.ExitOK, "ready to cut over")
+
+	// The applications still use the old server.
+	r.change(old, store, "DELETE", rehearsalTuple{"viewer", 3, 0})
+	r.wantExit(r.rollBack("--apply"), 0, "nobody has written to it in pemba")
+	if r.isAllowed(old, store, 3) {
+		t.Fatal("the rollback has undone a revocation")
+	}
+
+	// Together, these bans exceed the size limit of a write, and for SpiceDB also gRPC's limit for a page of the export.
+	bans := 220
+	if r.isOpenFGA() {
+		bans = 40
+	}
+	r.banLarge(r.pemba, store, bans, 20_000)
+	r.wantExit(r.rollBack("--apply"), 0, "to write")
+	r.wantExit(r.rollBack(), 0, "equals pemba")
+
+	// The old server rejects the new version of a ban, so it must keep the previous one.
+	want := r.tuples(old, store)
+	r.banLarge(r.pemba, store, 1, 40_000)
+	r.wantExit(r.rollBack("--apply"), 1, "1 to delete, 1 to write")
+	if got := r.tuples(old, store); !slices.Equal(got, want) {
+		t.Fatalf("got %d tuples after a failed rollback, want the previous %d", len(got), len(want))
+	}
+
+	// The new schema does not allow the bans that the old server still has.
+	tenant := "default"
+	if r.isOpenFGA() {
+		tenant = filepath.Base(store)
+	}
+	expectCommand(t, target, cli.ExitOK, "", "tuple", "delete", "--filter", "doc#banned", "--all", "--tenant", tenant)
+	r.writeSchema(r.pemba, store, "banned", "barred")
+	r.wantExit(r.rollBack("--apply"), 0, "0 to write, and the")
+	r.wantExit(r.rollBack(), 0, "equals pemba")
+}
+
+func startOpenFGAForRehearsal(t *testing.T) *realPeer {
 	p := &realPeer{t: t, api: trial.OpenFGAAPI, addr: freeport.Addr()}
 	p.url = "http://" + p.addr
 	p.start("OPENFGA_BINARY", "--datastore-uri", "migrate", "run --grpc-addr "+freeport.Addr()+" --http-addr "+p.addr+
 		" --authn-method preshared --authn-preshared-keys "+peerKey+" --log-level error --playground-enabled=false --metrics-enabled=false --request-timeout 1m")
-	rehearse(t, p, *rehearsalStores)
+	return p
 }
 
-func TestRehearsal_SpiceDB(t *testing.T) {
+func startSpiceDBForRehearsal(t *testing.T) *realPeer {
 	web := freeport.Addr()
 	p := &realPeer{t: t, api: trial.SpiceDBAPI, addr: freeport.Addr(), url: "http://" + web}
 	p.start("SPICEDB_BINARY", "--datastore-conn-uri", "datastore migrate head --skip-release-check", "serve --grpc-addr "+p.addr+" --http-enabled --http-addr "+
 		web+" --grpc-preshared-key "+peerKey+" --log-level error --metrics-enabled=false --telemetry-endpoint= --skip-release-check")
-	rehearse(t, p, 1)
+	return p
 }
+
+func TestRehearsal_OpenFGA(t *testing.T) { rehearse(t, startOpenFGAForRehearsal(t), *rehearsalStores) }
+
+func TestRehearsal_SpiceDB(t *testing.T) { rehearse(t, startSpiceDBForRehearsal(t), 1) }
+
+func TestRehearsal_RollbackToOpenFGA(t *testing.T) { rehearseRollback(t, startOpenFGAForRehearsal(t)) }
+
+func TestRehearsal_RollbackToSpiceDB(t *testing.T) { rehearseRollback(t, startSpiceDBForRehearsal(t)) }

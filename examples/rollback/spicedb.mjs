@@ -1,6 +1,7 @@
 // Makes a SpiceDB server equal to a pemba tenant again. See docs/migrate/cutover.md.
 // Usage: node spicedb.mjs [--apply]
 // Without --apply, it only compares, and exits with 1 if the servers differ.
+// Never use --apply once applications write to SpiceDB again, because it would undo their changes.
 import { isDeepStrictEqual, parseArgs } from "node:util";
 import { v1 } from "@authzed/authzed-node";
 
@@ -9,9 +10,27 @@ const [pemba, old] = ["PEMBA", "OLD"].map((name) => {
   const [, scheme, address] = process.env[`${name}_URL`]?.match(/^(https?):\/\/([^/]+)$/) ?? [];
   if (!address) throw new Error(`set ${name}_URL to https://HOST:PORT or http://HOST:PORT`);
   const security = scheme === "https" ? v1.ClientSecurity.SECURE : v1.ClientSecurity.INSECURE_PLAINTEXT_CREDENTIALS;
-  return v1.NewClient(process.env[`${name}_KEY`] ?? "", address, security);
+  // SpiceDB limits a page of an export only by its number of tuples, so large contexts can exceed gRPC's default of 4 MiB.
+  const options = { "grpc.max_receive_message_length": -1 };
+  return v1.NewClient(process.env[`${name}_KEY`] ?? "", address, security, undefined, options);
 });
 const consistency = v1.Consistency.fromJson({ fullyConsistent: true });
+
+async function askPemba(method, request) {
+  const response = await fetch(`${process.env.PEMBA_URL}/pemba.v1.${method}`, {
+    method: "POST",
+    headers: { "content-type": "application/json", ...(process.env.PEMBA_KEY && { authorization: `Bearer ${process.env.PEMBA_KEY}` }) },
+    body: JSON.stringify(request),
+  });
+  if (!response.ok) throw new Error(`${method} has failed with the status ${response.status}: ${await response.text()}`);
+  return response.json();
+}
+
+/** Returns the tenant that SpiceDB's API selects for PEMBA_KEY. */
+async function findTenant() {
+  const { tenants = [] } = await askPemba("CallerService/WhoAmI", {});
+  return tenants.length === 1 && !tenants[0].endsWith("*") ? tenants[0] : "default";
+}
 
 async function readTuples(server) {
   const tuples = new Map();
@@ -25,27 +44,67 @@ async function readTuples(server) {
   return tuples;
 }
 
-const onlyIn = (a, b) => [...a].filter(([key, { state }]) => !isDeepStrictEqual(state, b.get(key)?.state)).map(([, tuple]) => tuple.relationship);
+const select = (tuples, test) => [...tuples].filter(([key, { state }]) => test(key, state)).map(([, tuple]) => tuple.relationship);
+const onlyIn = (a, b) => select(a, (key, state) => !isDeepStrictEqual(state, b.get(key)?.state));
+
+// By default, SpiceDB accepts 1,000 updates and 4 MiB per write.
+const [MAX_UPDATES, MAX_BYTES] = [500, 1_000_000];
 
 async function write(operation, relationships) {
-  while (relationships.length > 0) {
-    const updates = relationships.splice(0, 500).map((relationship) => ({ operation, relationship }));
-    await old.promises.writeRelationships(v1.WriteRelationshipsRequest.create({ updates }));
+  let [updates, bytes] = [[], 0];
+  const send = () => old.promises.writeRelationships(v1.WriteRelationshipsRequest.create({ updates }));
+  for (const relationship of relationships) {
+    const size = v1.Relationship.toBinary(relationship).length;
+    if (updates.length === MAX_UPDATES || (updates.length > 0 && bytes + size > MAX_BYTES)) {
+      await send();
+      [updates, bytes] = [[], 0];
+    }
+    updates.push({ operation, relationship });
+    bytes += size;
+  }
+  if (updates.length > 0) await send();
+}
+
+/** Writes a schema, and reports whether SpiceDB has accepted it. It rejects one that does not allow all stored tuples. */
+async function trySchema(schema) {
+  const [INVALID_ARGUMENT, FAILED_PRECONDITION] = [3, 9];
+  try {
+    await old.promises.writeSchema({ schema });
+    return true;
+  } catch (error) {
+    if (error.code === INVALID_ARGUMENT || error.code === FAILED_PRECONDITION) return false;
+    throw error;
   }
 }
 
-// If SpiceDB cannot parse the schema, this fails before anything is written.
-const { schemaText } = await pemba.promises.readSchema({});
-const { diffs } = await old.promises.diffSchema({ consistency, comparisonSchema: schemaText });
-const [wanted, stored] = await Promise.all([readTuples(pemba), readTuples(old)]);
-const [deletes, writes] = [onlyIn(stored, wanted), onlyIn(wanted, stored)];
-const isEqual = deletes.length + writes.length + diffs.length === 0;
-console.log(isEqual ? "SpiceDB equals pemba" : `${deletes.length} to delete, ${writes.length} to write${diffs.length > 0 ? ", and the schema" : ""}`);
-if (flags.apply) {
-  await write(v1.RelationshipUpdate_Operation.DELETE, deletes);
-  if (diffs.length > 0) await old.promises.writeSchema({ schema: schemaText });
-  await write(v1.RelationshipUpdate_Operation.TOUCH, writes);
+async function rollBack() {
+  // If SpiceDB cannot parse the schema, this fails before anything is written.
+  const { schemaText: schema } = await pemba.promises.readSchema({});
+  const { diffs } = await old.promises.diffSchema({ consistency, comparisonSchema: schema });
+  const [wanted, stored] = await Promise.all([readTuples(pemba), readTuples(old)]);
+  const [deletes, writes] = [onlyIn(stored, wanted), onlyIn(wanted, stored)];
+  if (deletes.length + writes.length + diffs.length === 0) return console.log("SpiceDB equals pemba");
+  console.log(`${deletes.length} to delete, ${writes.length} to write${diffs.length > 0 ? ", and the schema" : ""}`);
+  if (!flags.apply) {
+    process.exitCode = 1;
+    return;
+  }
+  // Deletions come last unless the new schema needs them, so that a failed write does not leave SpiceDB without its bans.
+  const { TOUCH, DELETE } = v1.RelationshipUpdate_Operation;
+  if (diffs.length === 0 || (await trySchema(schema))) {
+    await write(TOUCH, writes);
+    await write(DELETE, select(stored, (key) => !wanted.has(key)));
+  } else {
+    await write(DELETE, deletes);
+    await old.promises.writeSchema({ schema });
+    await write(TOUCH, writes);
+  }
 }
-process.exitCode = isEqual || flags.apply ? 0 : 1;
+
+// A tenant has a run ID while only the migration has written to it. Applications may then still be using SpiceDB.
+const tenant = await findTenant();
+const { runId } = await askPemba("TenantService/GetMigration", { tenant });
+if (runId) console.log(`tenant ${tenant} is skipped, because nobody has written to it in pemba`);
+else await rollBack();
 pemba.close();
 old.close();
