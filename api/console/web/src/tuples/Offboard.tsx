@@ -120,10 +120,7 @@ function Report({ offboarding, subject, isDone }: { offboarding: Offboarding; su
       )}
       {keepsAccess && (
         <Alert tone="warn">
-          <b>
-            {name} may keep access through the kept tuples.
-          </b>{" "}
-          Offboarding does not remove what is listed here.
+          <b>{name} may keep access through the kept tuples.</b> Offboarding does not remove what is listed here.
         </Alert>
       )}
       {!keepsAccess && !rejection && !remaining.unknown && (
