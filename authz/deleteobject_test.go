@@ -228,6 +228,32 @@ func TestDeleteObject_LeavesAllGroupsInOneWrite(t *testing.T) {
 	}
 }
 
+// If the folder lost its ban before the document's link and its grant, Eve could view the document between two writes.
+func TestDeleteObject_RemovesItsOwnBansAfterItsGrants(t *testing.T) {
+	const source = `definition user {}
+definition folder {
+	relation viewer: user
+	relation banned: user
+	permission view = viewer - banned
+}
+definition doc {
+	relation folder: folder
+	permission view = folder->view
+}`
+	w := newWorld(t)
+	w.schema(source)
+	w.touch("doc:a#folder@folder:f", "folder:f#viewer@user:eve", "folder:f#banned@user:eve")
+	deleteAtOnce(t, 1)
+	start := w.cluster.Store().Revision()
+	if got := w.deleteObject(DeleteObjectRequest{Object: tuple.Object{Type: "folder", ID: "f"}}); got != "" {
+		t.Errorf("got %q, want no tuples left", got)
+	}
+	truth := harness.Must(oracle.NewWorld(harness.Must(schema.Parse(source)), nil))
+	if gain := w.findGain(truth, &graph.Question{Subjects: []tuple.Subject{{Type: "user", ID: "eve"}}}, start, tuple.Object{}); gain != "" {
+		t.Errorf("Eve gains %s", gain)
+	}
+}
+
 func TestDeleteObject_StopsWhenTheSchemaChanges(t *testing.T) {
 	deleteAtOnce(t, 1)
 	for writes, want := range []string{"PRECONDITION_FAILED", "PARTLY_DELETED"} {
