@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/graph"
@@ -89,7 +90,7 @@ func (r *RowFilterRequest) checkLimits() error {
 			Message: fmt.Sprintf("%d columns exceed the limit of %d", len(r.Columns), maxFilterColumns), Fix: "list only columns that the permission uses"}
 	case r.Within != nil && len(r.Within.IDs) > maxFilterValues:
 		return &Error{Reason: apierr.TooMany, Field: "within.ids",
-			Message: fmt.Sprintf("%d IDs exceed the limit of %d", len(r.Within.IDs), maxFilterValues), Fix: "use a coarser column, such as the organization"}
+			Message: fmt.Sprintf("%d IDs exceed the limit of %d", len(r.Within.IDs), maxFilterValues), Fix: "pass fewer IDs, or use a column with fewer values"}
 	}
 	return nil
 }
@@ -105,13 +106,19 @@ func (r *RowFilterRequest) filterError(ctx context.Context, err error) *Error {
 	if !ok {
 		return listError(ctx, err)
 	}
-	fix := `use "within" to restrict it to a part of the table, such as one organization`
-	if r.Within != nil {
-		fix = `use a narrower "within"`
+	var fixes []string
+	if len(tooLarge.WithinColumns) > 0 {
+		fixes = append(fixes, `use "within" to restrict it to fewer values of `+strings.Join(tooLarge.WithinColumns, " or "))
 	}
 	if tooLarge.Column == graph.IDColumn && tooLarge.Fallback == "" {
-		fix += ", add the relations that grant or revoke access as columns"
+		fixes = append(fixes, "add the relations that grant or revoke access as columns")
 	}
-	return &Error{Reason: apierr.FilterTooLarge, Message: tooLarge.Error(), Fix: fix + ", or raise the limit",
-		Metadata: map[string]string{"column": tooLarge.Column}, Err: err}
+	if r.Limit < maxFilterValues {
+		fixes = append(fixes, "raise the limit")
+	}
+	fix := "check your query's rows in batches instead"
+	if len(fixes) > 0 {
+		fix = strings.Join(fixes, ", ") + ", or " + fix
+	}
+	return &Error{Reason: apierr.FilterTooLarge, Message: tooLarge.Error(), Fix: fix, Metadata: map[string]string{"column": tooLarge.Column}, Err: err}
 }

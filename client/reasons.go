@@ -54,7 +54,8 @@ const (
 	// time, shorten the schema, or narrow the query.
 	ReasonTooLarge Reason = "TOO_LARGE"
 	// ReasonFilterTooLarge has the code INVALID_ARGUMENT. A row filter exceeds its size limit, even
-	// as a plain list of IDs. Restrict it with "within", add a column, or raise the limit.
+	// as a plain list of IDs. Restrict it with "within", add a column, raise the limit, or check
+	// your query's rows in batches.
 	ReasonFilterTooLarge Reason = "FILTER_TOO_LARGE"
 	// ReasonBroadFilter has the code INVALID_ARGUMENT. The delete filter has a type but no ID.
 	// Narrow the filter, or set "all" to confirm it.

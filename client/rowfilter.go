@@ -52,6 +52,8 @@ type RowFilter struct {
 	Token string
 	// Fallback is empty unless the filter is a plain list of IDs, and then explains why. The filter is still exact.
 	Fallback string
+	// Missing names the caveat parameters that the request lacked. Rows that depend on them do not match.
+	Missing []string
 
 	root    filterNode
 	request RowFilterRequest
@@ -143,7 +145,9 @@ func (Internal) NewRowFilter(checker batchChecker, r RowFilterRequest, response 
 	if err != nil {
 		return nil, err
 	}
-	return &RowFilter{Token: response.GetToken(), Fallback: response.GetFallback(), root: root, request: r, checker: checker}, nil
+	return &RowFilter{
+		Token: response.GetToken(), Fallback: response.GetFallback(), Missing: response.GetMissingContext(), root: root, request: r, checker: checker,
+	}, nil
 }
 
 func malformedFilter(fault string) error {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -35,6 +36,9 @@ type RowFilter struct {
 	Predicate Predicate
 	// Fallback says why the filter was built from a plain list of objects. It is empty otherwise, and quotes no tuple.
 	Fallback string
+	// Missing lists the caveat parameters of the conditional decisions that were met, sorted by name. It is not empty if
+	// the decision for any row is conditional.
+	Missing []string
 }
 
 // maxFilterHeight keeps a filter below the nesting limits of protobuf decoders and SQL parsers.
@@ -47,6 +51,10 @@ type FilterSizeError struct {
 	Limit  int
 	// Fallback says why the columns could not be used, unless the reason was their size.
 	Fallback string
+	// WithinColumns lists the columns that FilterOptions.Within accepts.
+	WithinColumns []string
+	// hasTooManyIDs is set if the rows with own grants and bans exceed the limit by themselves.
+	hasTooManyIDs bool
 }
 
 func (e *FilterSizeError) Error() string {
@@ -82,6 +90,10 @@ func (g *Graph) RowFilter(ctx context.Context, v store.View, q *ObjectsQuestion,
 	filter, err := b.build()
 	a, aborted := b.end(&b.valueDecider, &b.rowDecider)
 	cost := Cost{Steps: a.Steps, Reads: a.Reads}
+	if tooLarge, ok := errors.AsType[*FilterSizeError](err); ok {
+		// The size is the cause even if the search for a smaller filter has then reached another limit.
+		tooLarge.WithinColumns, aborted = g.withinColumns(&columns), nil
+	}
 	if err := cmp.Or(aborted, err); err != nil {
 		return RowFilter{}, cost, fmt.Errorf("build row filter: %w", err)
 	}
@@ -102,6 +114,8 @@ type filterBuilder struct {
 	valueDecider, rowDecider decider
 	// values caches the lists of literals.
 	values map[literal]literalValues
+	// missing holds the sorted parameters that the decisions of the current plan have lacked.
+	missing []string
 	// formulaSteps counts towards MaxFilterSteps.
 	formulaSteps int
 	// unpausedWork counts the steps of chargeWork since its last pause.
@@ -118,7 +132,7 @@ type filterPlan struct {
 	fallback string
 }
 
-// build returns a filter that uses the columns if possible, and a plain list of IDs otherwise.
+// build returns the first filter that fits: one with all columns, a plain list of IDs, or one with fewer columns.
 func (b *filterBuilder) build() (RowFilter, error) {
 	if b.within.isFalse() {
 		return RowFilter{Predicate: b.within}, nil
@@ -140,22 +154,58 @@ func (b *filterBuilder) build() (RowFilter, error) {
 	if isTooLarge(cause) || errors.As(cause, new(expansionError)) {
 		plain.fallback = cause.Error()
 	}
-	plain.suspects = b.suspectsOf(&formula{literal: literal{shape: -1, target: b.r.Program}})
+	plain.suspects, b.missing = b.suspectsOf(&formula{literal: literal{shape: -1, target: b.r.Program}}), nil
 	filter, err := b.complete(plain)
-	if tooLarge, ok := errors.AsType[*FilterSizeError](err); ok {
-		tooLarge.Fallback = plain.fallback
-		if isTooLarge(cause) {
-			err = cause
-		}
+	tooLarge, ok := errors.AsType[*FilterSizeError](err)
+	if !ok {
+		return filter, err
 	}
-	return filter, err
+	tooLarge.Fallback = plain.fallback
+	if first, ok := errors.AsType[*FilterSizeError](cause); ok {
+		if first.hasTooManyIDs {
+			return RowFilter{}, first
+		}
+		tooLarge = first
+	}
+	if filter, ok := b.buildWithFewerColumns(); ok {
+		return filter, nil
+	}
+	return RowFilter{}, tooLarge
 }
 
 func isTooLarge(err error) bool { return errors.As(err, new(*FilterSizeError)) }
 
+// buildWithFewerColumns looks for redundant columns. For example, a user who reads a whole project may also have a share of
+// its root folder. The folder column then lists every folder, whereas without it, the project's ID covers all those rows.
+//
+// It tries to drop each column. While another column makes the filter too large, it drops that one as well.
+func (b *filterBuilder) buildWithFewerColumns() (_ RowFilter, ok bool) {
+	all, kept := b.columns, b.rows.memory.kept
+	for _, dropped := range all {
+		b.columns = slices.Clone(all)
+		for dropped != nil && dropped.name != b.within.Column && len(b.columns) > 1 && !b.rows.hasEnded() {
+			b.columns = slices.DeleteFunc(b.columns, func(c *filterColumn) bool { return c == dropped })
+			b.rows.memory.kept = kept
+			var filter RowFilter
+			plan, err := b.planWithColumns()
+			if err == nil {
+				filter, err = b.complete(plan)
+			}
+			if err == nil {
+				return filter, true
+			}
+			dropped = nil
+			if tooLarge, ok := errors.AsType[*FilterSizeError](err); ok {
+				dropped = b.columnNamed(tooLarge.Column)
+			}
+		}
+	}
+	return RowFilter{}, false
+}
+
 // planWithColumns expands the permission, and solves it for a row that has no other tuples than its columns.
 func (b *filterBuilder) planWithColumns() (*filterPlan, error) {
-	b.values, b.formulaSteps = map[literal]literalValues{}, 0
+	b.values, b.missing, b.formulaSteps = map[literal]literalValues{}, nil, 0
 	e := formulaExpander{b: b, isActive: map[int32]bool{}}
 	root := e.program(b.r.Program, false)
 	if e.err != nil {
@@ -174,8 +224,11 @@ func (b *filterBuilder) planWithColumns() (*filterPlan, error) {
 }
 
 // counts reports whether a decision puts an ID into the list of a grant, or of a ban. A conditional grant gives no access,
-// but a conditional ban removes it.
-func (b *filterBuilder) counts(d Decision, isBan bool) bool {
+// but a conditional ban removes it. In both cases, counts records the missing parameters.
+func (b *filterBuilder) counts(d Decision, missing []string, isBan bool) bool {
+	if !isSubset(missing, b.missing) {
+		b.missing = sortedSet(slices.Concat(b.missing, missing))
+	}
 	return d == Allowed || d == Conditional && isBan
 }
 

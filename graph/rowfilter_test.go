@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -121,6 +122,60 @@ const foldersWithCaveat = `
 		permission view = folder->view - banned
 		permission everywhere = folder.all(view)
 	}`
+
+func TestRowFilter_NamesMissingContext(t *testing.T) {
+	const tuples = "folder:f#viewer@user:ann\ndoc:a#folder@folder:f\ndoc:b#folder@folder:g\n"
+	single := store.NewSingleRelations([]string{"doc#folder"})
+	for _, conditional := range []string{"folder:g#viewer@user:ann[positive]", "doc:a#banned@user:ann[positive]"} {
+		w := newWorld(t, foldersWithCaveat, tuples+conditional)
+		for _, o := range []FilterOptions{
+			{},
+			{Columns: []string{"folder@folder"}},
+			{Columns: []string{"folder@folder"}, Single: single, Within: &ColumnValues{Column: "folder@folder", IDs: []string{"f", "g"}}},
+		} {
+			for context, want := range map[string][]string{`{"N": 1}`: {"n"}, `{"n": 1}`: nil, `{"n": -1}`: nil} {
+				if f, _, err := w.rowFilter("doc:x#view@user:ann "+context, o); err != nil || !slices.Equal(f.Missing, want) {
+					t.Errorf("%s with %s and %+v: got %v, %v, want %v", conditional, context, o, f.Missing, err, want)
+				}
+			}
+		}
+	}
+}
+
+func TestRowFilter_DropsRedundantColumns(t *testing.T) {
+	const schema = `
+		definition user {}
+		definition project { relation viewer: user }
+		definition folder { relation viewer: user }
+		definition label { relation viewer: user }
+		definition doc {
+			relation project: project
+			relation folder: folder
+			relation label: label
+			relation banned: user
+			permission view = (project->viewer + folder->viewer + label->viewer) - banned
+		}`
+	tuples := "project:p#viewer@user:ann\ndoc:0#banned@user:ann\ndoc:outside#folder@folder:f0" +
+		numberedLines(20, "\ndoc:$#project@project:p\ndoc:$#folder@folder:f$\ndoc:$#label@label:l$")
+	folders, labels := numberedLines(20, "folder:f$#viewer@user:ann"), numberedLines(20, "label:l$#viewer@user:ann")
+	o := FilterOptions{
+		Columns: []string{"project@project", "folder@folder", "label@label"}, Single: store.NewSingleRelations([]string{"doc#project"}), Limit: 10,
+	}
+	const question, want = "doc:x#view@user:ann", "(id in [outside] or (id not in [0] and project@project in [p]))"
+	newWorld(t, schema, tuples+folders).expectFilter(question, o, want)
+	w := newWorld(t, schema, tuples+folders+labels)
+	w.expectFilter(question, o, want)
+
+	// The error is about the size even if the last attempt runs out of reads.
+	o.Limit = 2
+	_, cost, _ := w.rowFilter(question, o)
+	for _, w.limits.List = range []int{0, cost.Reads - 5} {
+		_, _, err := w.rowFilter(question, o)
+		if tooLarge, ok := errors.AsType[*FilterSizeError](err); !ok || !slices.Equal(tooLarge.WithinColumns, []string{"project@project"}) {
+			t.Errorf("with %d reads: got %v, want a size error that offers the single column", w.limits.List, err)
+		}
+	}
+}
 
 func TestRowFilter_FailsOnlyIfARowCannotBeDecided(t *testing.T) {
 	const question = `doc:x#view@user:ann {"n": 0}`

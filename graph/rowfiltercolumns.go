@@ -93,6 +93,16 @@ func (g *Graph) resolveWithin(typ int32, t *filterColumns, within *ColumnValues)
 	return leafPredicate(PredicateIn, c.name, sortedSet(slices.Clone(within.IDs))), nil
 }
 
+// withinColumns returns the names of the columns that resolveWithin accepts.
+func (g *Graph) withinColumns(t *filterColumns) (names []string) {
+	for _, c := range t.columns {
+		if g.shapes[c.shape].form == plain && slices.Contains(t.single, relationOfColumn(c.name)) {
+			names = append(names, c.name)
+		}
+	}
+	return names
+}
+
 // shapeOfColumn returns the shape that a column stands for. field is for errors.
 func (g *Graph) shapeOfColumn(typ int32, field, column string) (int32, error) {
 	if column == IDColumn {

@@ -36,9 +36,9 @@ func (b *filterBuilder) complete(plan *filterPlan) (RowFilter, error) {
 		joinPredicates(PredicateAnd, leafPredicate(PredicateNotIn, IDColumn, sortedSet(x.banned)), plan.base),
 	))
 	if x.size > b.limit || p.Size() > b.limit {
-		return RowFilter{}, &FilterSizeError{Column: p.largestColumn(), Limit: b.limit}
+		return RowFilter{}, &FilterSizeError{Column: p.largestColumn(), Limit: b.limit, hasTooManyIDs: x.size > b.limit}
 	}
-	return RowFilter{Predicate: p, Fallback: plan.fallback}, nil
+	return RowFilter{Predicate: p, Fallback: plan.fallback, Missing: b.missing}, nil
 }
 
 func (x *rowExceptions) canContinue() bool {
@@ -88,7 +88,7 @@ func (x *rowExceptions) check(n store.ObjectID, mayGrant, mayBan bool) {
 	}
 	b := x.b
 	a, err := b.decide(&b.rowDecider, b.r.Program, n, 0)
-	switch isAllowed := b.counts(a.Decision, false); {
+	switch isAllowed := b.counts(a.Decision, a.Missing, false); {
 	case err != nil:
 		x.err = err
 	case isAllowed && mayGrant:

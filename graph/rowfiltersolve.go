@@ -164,7 +164,7 @@ func (b *filterBuilder) listValues(l literal, effort int) ([]string, error) {
 	found, keptBefore := literalValues{effort: math.MaxInt}, b.rows.memory.kept
 	err := b.runList(r, selection{maxEstimateReads: effort}, func(value Listed) bool {
 		found.err = value.Err
-		if found.err == nil && b.counts(value.Decision, l.isNegated) {
+		if found.err == nil && b.counts(value.Decision, value.Missing, l.isNegated) {
 			found.ids = append(found.ids, value.ID)
 			b.keep(value.ID)
 		}
@@ -201,7 +201,7 @@ func (b *filterBuilder) checkValues(l literal, possible []string) (ids []string,
 		if err != nil {
 			return nil, err
 		}
-		if b.counts(a.Decision, l.isNegated) {
+		if b.counts(a.Decision, a.Missing, l.isNegated) {
 			ids = append(ids, id)
 		}
 	}

@@ -28,7 +28,9 @@ func Request(m *pb.RowFilterRequest) authz.RowFilterRequest {
 
 // Response translates a filter. The result shares its lists of IDs.
 func Response(f *authz.RowFilter) *pb.RowFilterResponse {
-	return &pb.RowFilterResponse{Filter: node(f.Predicate), Fallback: f.Fallback, Token: f.Token, DecisionTime: timestamppb.New(time.Unix(0, f.Time))}
+	return &pb.RowFilterResponse{
+		Filter: node(f.Predicate), Fallback: f.Fallback, MissingContext: f.Missing, Token: f.Token, DecisionTime: timestamppb.New(time.Unix(0, f.Time)),
+	}
 }
 
 func node(p graph.Predicate) *pb.RowFilter {

@@ -215,6 +215,9 @@ func (c *filterCase) verifyRow(f graph.RowFilter, id string) {
 		c.fail("row %v, which is %v: got the match %v from %+v\ncolumns %v, single %q, within %v",
 			row, value, got, f, c.Columns, c.Single, c.Within)
 	}
+	if value == oracle.Conditional && c.isWithin(id) && len(f.Missing) == 0 {
+		c.fail("row %v is conditional: got no missing parameters in %+v\ncolumns %v, single %q, within %v", row, f, c.Columns, c.Single, c.Within)
+	}
 	c.compared[c.operation]++
 	c.count("rows allowed by columns", got && byColumns)
 	c.count("rows granted by ID", got && !byColumns && f.Fallback == "")

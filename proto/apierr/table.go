@@ -40,7 +40,8 @@ var sections = []Section{
 			"The write or the schema does not fit into one command, or the schema or the query needs too much memory. " +
 				"Send fewer or smaller tuples at a time, shorten the schema, or narrow the query."},
 		{"FILTER_TOO_LARGE", CodeInvalidArgument,
-			`A row filter exceeds its size limit, even as a plain list of IDs. Restrict it with "within", add a column, or raise the limit.`},
+			`A row filter exceeds its size limit, even as a plain list of IDs. Restrict it with "within", add a column, raise the limit, ` +
+				"or check your query's rows in batches."},
 		{"BROAD_FILTER", CodeInvalidArgument,
 			`The delete filter has a type but no ID. Narrow the filter, or set "all" to confirm it.`},
 		{"MALFORMED_TOKEN", CodeInvalidArgument,

@@ -328,8 +328,8 @@ func matching(filter *client.RowFilter, rows []string) []string {
 	})
 }
 
-// filter USER CONTEXT DOCUMENT/FOLDER... gets a row filter, and answers with the rows that match. A contextual tuple makes the
-// user a viewer of the document "lent".
+// filter USER CONTEXT DOCUMENT/FOLDER... gets a row filter, and answers with the rows that match, and with each missing
+// parameter as "NAME?". A contextual tuple makes the user a viewer of the document "lent".
 func (d *goDriver) rowFilter(args []string) (_ string, err error) {
 	request := client.RowFilterRequest{
 		Type: "document", Permission: "view", Subject: userOf(args[0]), Columns: columns,
@@ -339,7 +339,14 @@ func (d *goDriver) rowFilter(args []string) (_ string, err error) {
 		return "", err
 	}
 	d.filter, err = d.client.RowFilter(d.ctx, request)
-	return strings.Join(matching(d.filter, args[2:]), " "), err
+	if err != nil {
+		return "", err
+	}
+	words := matching(d.filter, args[2:])
+	for _, name := range d.filter.Missing {
+		words = append(words, name+"?")
+	}
+	return strings.Join(words, " "), nil
 }
 
 // page DOCUMENT/FOLDER... checks rows with the last row filter, and answers with the allowed ones.

@@ -69,7 +69,7 @@ var scenarios = []scenario{
 		s.store("folder:f#viewer@user:ann", "document:a#folder@folder:f", "document:b#folder@folder:f", "document:b#banned@user:ann",
 			"document:c#viewer@user:ann[on_duty]", "document:d#folder@folder:f", "document:e#viewer@user:ben")
 		const rows = " x#1/f new/f d/f b/f c/g lent/g x/g a/f"
-		s.want("filter ann {}"+rows, "x#1/f new/f d/f lent/g a/f")
+		s.want("filter ann {}"+rows, "x#1/f new/f d/f lent/g a/f hour?")
 		s.want("page"+rows, "d/f lent/g a/f")
 		s.want("page", "")
 

@@ -179,9 +179,13 @@ type RowFilterResponse struct {
 	// Empty unless the filter fell back to a plain list of IDs, combined with within. It then
 	// explains why in human-readable form: the filter was too large, or the permission cannot be
 	// expressed with these columns. The guarantee is the same.
-	Fallback      string `protobuf:"bytes,4,opt,name=fallback,proto3" json:"fallback,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Fallback string `protobuf:"bytes,4,opt,name=fallback,proto3" json:"fallback,omitempty"`
+	// The caveat parameters that the request lacked, sorted. Rows that depend on them do not match.
+	// It is not empty if the decision for any row is conditional. Supplying these parameters can
+	// reveal further ones.
+	MissingContext []string `protobuf:"bytes,5,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RowFilterResponse) Reset() {
@@ -240,6 +244,13 @@ func (x *RowFilterResponse) GetFallback() string {
 		return x.Fallback
 	}
 	return ""
+}
+
+func (x *RowFilterResponse) GetMissingContext() []string {
+	if x != nil {
+		return x.MissingContext
+	}
+	return nil
 }
 
 // RowFilter is a predicate on a row. "No access" is the filter "id in []", which is the only place
@@ -484,12 +495,13 @@ const file_pemba_v1_row_filter_proto_rawDesc = "" +
 	"\acolumns\x18\t \x03(\tR\acolumns\x12.\n" +
 	"\x06within\x18\n" +
 	" \x01(\v2\x16.pemba.v1.ColumnValuesR\x06within\x12\x14\n" +
-	"\x05limit\x18\v \x01(\rR\x05limit\"\xb3\x01\n" +
+	"\x05limit\x18\v \x01(\rR\x05limit\"\xdc\x01\n" +
 	"\x11RowFilterResponse\x12+\n" +
 	"\x06filter\x18\x01 \x01(\v2\x13.pemba.v1.RowFilterR\x06filter\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12?\n" +
 	"\rdecision_time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\fdecisionTime\x12\x1a\n" +
-	"\bfallback\x18\x04 \x01(\tR\bfallback\"\xce\x01\n" +
+	"\bfallback\x18\x04 \x01(\tR\bfallback\x12'\n" +
+	"\x0fmissing_context\x18\x05 \x03(\tR\x0emissingContext\"\xce\x01\n" +
 	"\tRowFilter\x12-\n" +
 	"\x02or\x18\x01 \x01(\v2\x1b.pemba.v1.RowFilterOperandsH\x00R\x02or\x12/\n" +
 	"\x03and\x18\x02 \x01(\v2\x1b.pemba.v1.RowFilterOperandsH\x00R\x03and\x12(\n" +

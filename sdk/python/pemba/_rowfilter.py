@@ -64,6 +64,7 @@ class RowFilter:
     Attributes:
         token: The consistency token of the revision that was read.
         fallback: Empty unless the filter is a plain list of IDs, and then explains why. The filter is still exact.
+        missing: The caveat parameters that the request lacked. Rows that depend on them do not match.
     """
 
     def __init__(self, response: wire.RowFilterResponse, columns: dict[str, Column], question: Question) -> None:
@@ -71,6 +72,7 @@ class RowFilter:
             raise _malformed("no consistency token")
         self.token = response["token"]
         self.fallback = response.get("fallback", "")
+        self.missing = response.get("missingContext", [])
         self._root = _decode_node(response.get("filter"), columns, 1)
         self._columns = columns
         self._question = question

@@ -849,6 +849,7 @@ class RowFilterResponse(TypedDict):
     token: str
     decisionTime: NotRequired[str]
     fallback: str
+    missingContext: list[str]
 
 
 class SchemaChange(TypedDict):

@@ -51,6 +51,8 @@ export class RowFilter {
   readonly token: string;
   /** Empty unless the filter is a plain list of IDs, and then explains why. The filter is still exact. */
   readonly fallback: string;
+  /** The caveat parameters that the request lacked. Rows that depend on them do not match. */
+  readonly missing: readonly string[];
   readonly #root: Node;
   readonly #columns: ReadonlyMap<string, Column>;
   readonly #check: CheckIds;
@@ -60,6 +62,7 @@ export class RowFilter {
     if (!response.token) throw malformed("no consistency token");
     this.token = response.token;
     this.fallback = response.fallback;
+    this.missing = response.missingContext ?? [];
     this.#root = decodeNode(response.filter, columns, 1);
     this.#columns = columns;
     this.#check = check;

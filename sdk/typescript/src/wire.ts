@@ -816,6 +816,7 @@ export interface RowFilterResponse {
   token: string;
   decisionTime?: string;
   fallback: string;
+  missingContext: string[];
 }
 
 export interface SchemaChange {

@@ -141,7 +141,7 @@ const commands = {
   async filter(user, context, ...rows) {
     const contextual = [{ object: documentOf("lent"), relation: "viewer", subject: userOf(user) }];
     lastFilter = await client.rowFilter({ type: "document", permission: "view", subject: userOf(user), context: JSON.parse(context) }, { columns, contextual });
-    return rows.filter((row) => matches(lastFilter, row)).join(" ");
+    return [...rows.filter((row) => matches(lastFilter, row)), ...lastFilter.missing.map((name) => `${name}?`)].join(" ");
   },
   page: async (...rows) => (await lastFilter.checkPage(rows, idOf)).join(" "),
   async watch(from, count) {

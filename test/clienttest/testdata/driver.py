@@ -205,7 +205,7 @@ class Driver:
         query = ObjectQuery("document", "view", Subject("user", user), json.loads(context))
         contextual = iter([Tuple(Object("document", "lent"), "viewer", query.subject)])
         self.last_filter = wait(self.client.row_filter(query, columns=COLUMNS, contextual=contextual))
-        return " ".join(row for row in rows if matches(self.last_filter, row))
+        return " ".join([row for row in rows if matches(self.last_filter, row)] + [f"{name}?" for name in self.last_filter.missing])
 
     def page(self, *rows):
         return " ".join(wait(self.client.check_page(self.last_filter, iter(rows), id=lambda row: row.split("/")[0])))

@@ -35,7 +35,8 @@ The SQL is meant for reading. It uses the names from --column, and treats a join
 any other column. In an application, use a client library, which renders parameterized SQL.
 
 If the filter would be too large, or the permission cannot be expressed with the columns,
-the command prints a plain list of IDs, and explains why on standard error.
+the command prints a plain list of IDs, and explains why on standard error. Rows that
+depend on missing context do not match, and the command names that context there, too.
 
 With --json, it prints the API's response, which includes the consistency token.`,
 		Example: `  pemba list filter doc view user:ann --column folder@folder
@@ -86,6 +87,9 @@ func listFilter(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 	}
 	if why := reply.GetFallback(); why != "" {
 		cli.Println(env.Err, cli.Plain.Text("pemba: fell back to a list of IDs: "+why))
+	}
+	if missing := reply.GetMissingContext(); len(missing) > 0 {
+		cli.Println(env.Err, cli.Plain.Text("pemba: the filter omits rows that depend on missing context: "+strings.Join(missing, ", ")))
 	}
 	return nil
 }
