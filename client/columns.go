@@ -46,19 +46,30 @@ const (
 	TextColumn ColumnType = "text"
 	// IntegerColumn holds signed 64-bit integers. Their IDs are decimal, without a plus sign or leading zeros.
 	IntegerColumn ColumnType = "integer"
+	// Int32Column holds signed 32-bit integers, such as PostgreSQL's integer and serial. PostgreSQL is many times
+	// slower if such a column is declared as IntegerColumn. IDs outside its range match no row, even in an exclusion.
+	Int32Column ColumnType = "int32"
 	// UUIDColumn holds UUIDs. Their IDs are in lowercase, with hyphens.
 	UUIDColumn ColumnType = "uuid"
 	// BooleanColumn is the type of wildcard columns, such as "private@user:*". True means that the tuple exists.
 	BooleanColumn ColumnType = "boolean"
 )
 
-var canonicalUUID = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+var (
+	canonicalInteger = regexp.MustCompile(`^(0|-?[1-9][0-9]*)$`)
+	canonicalUUID    = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
+)
+
+// canIgnore reports whether an ID that the type cannot hold is certainly no other spelling of one that it can.
+func (t ColumnType) canIgnore(id string) bool {
+	return t == Int32Column && canonicalInteger.MatchString(id)
+}
 
 func (t ColumnType) canHold(id string) bool {
 	switch t {
-	case IntegerColumn:
+	case IntegerColumn, Int32Column:
 		n, err := strconv.ParseInt(id, 10, 64)
-		return err == nil && strconv.FormatInt(n, 10) == id
+		return err == nil && strconv.FormatInt(n, 10) == id && (t == IntegerColumn || n == int64(int32(n)))
 	case UUIDColumn:
 		return canonicalUUID.MatchString(id)
 	case BooleanColumn:
@@ -82,7 +93,7 @@ func (c Columns) relations() ([]string, error) {
 }
 
 func (c Column) validate(name string) error {
-	types := []ColumnType{TextColumn, IntegerColumn, UUIDColumn}
+	types := []ColumnType{TextColumn, IntegerColumn, Int32Column, UUIDColumn}
 	if strings.HasSuffix(name, ":*") {
 		types = []ColumnType{BooleanColumn}
 	}

@@ -195,7 +195,7 @@ func (c Columns) decodeTest(op filterOp, m *pb.ColumnValues) (filterNode, error)
 		switch {
 		case column.Type.canHold(id):
 			node.ids = append(node.ids, id)
-		case op == filterNotIn:
+		case op == filterNotIn && !column.Type.canIgnore(id):
 			// The application may spell its IDs differently, and dropping this one would then lift a ban.
 			return filterNode{}, invalidField("columns", fmt.Errorf(
 				"the filter excludes the ID %q from the column %q, but that is not a canonical %s; correct the tuple or the column's type",
@@ -213,7 +213,7 @@ type FoldFuncs[T any] struct {
 	// In matches the rows that have any of the IDs in a column. The IDs are canonical for the column's type, and
 	// must not be modified. They can be empty only for the column "id", and then no row must match.
 	In func(column string, ids []string) T
-	// NotIn is the exact negation of In. Unlike SQL's NOT IN, it must match NULL.
+	// NotIn is the exact negation of In. Unlike SQL's NOT IN, it must match NULL. Without IDs, it matches every row.
 	NotIn func(column string, ids []string) T
 	// Or and And always get at least one operand.
 	Or, And func(operands []T) T

@@ -24,6 +24,8 @@ const (
 // SQL renders f as a parenthesized condition for a WHERE clause. args are the query's parameters that precede the
 // condition, and allArgs is a copy of them followed by the filter's. IDs never appear in the text.
 //
+// The text names tables as the columns do, so use it only in queries whose aliases you control. With an ORM, use [Fold].
+//
 // It fails if f is nil, the dialect is unknown, or a column has no SQL expression.
 func (f *RowFilter) SQL(dialect Dialect, args ...any) (condition string, allArgs []any, err error) {
 	if !f.isInitialized() {
@@ -93,6 +95,9 @@ func (r *sqlRenderer) postgreSQL(value string, t ColumnType, ids []string) strin
 	switch t {
 	case IntegerColumn:
 		return fmt.Sprintf("%s = ANY (CAST($%d AS bigint[]))", value, len(r.args))
+	case Int32Column:
+		// PostgreSQL looks values up in a hash table only if the array has the column's type. Otherwise it scans the array for each row.
+		return fmt.Sprintf("%s = ANY (CAST($%d AS integer[]))", value, len(r.args))
 	case UUIDColumn:
 		return fmt.Sprintf("%s = ANY (CAST($%d AS uuid[]))", value, len(r.args))
 	}
@@ -106,7 +111,7 @@ func (r *sqlRenderer) mySQL(value string, t ColumnType, ids []string) string {
 	}
 	others := len(ids) - 1
 	switch t {
-	case IntegerColumn:
+	case IntegerColumn, Int32Column:
 		// Without the casts, the comparison could use floating point.
 		return value + " IN (CAST(? AS SIGNED)" + strings.Repeat(", CAST(? AS SIGNED)", others) + ")"
 	case UUIDColumn:
@@ -118,7 +123,7 @@ func (r *sqlRenderer) mySQL(value string, t ColumnType, ids []string) string {
 }
 
 func (r *sqlRenderer) sqlite(value string, t ColumnType, ids []string) string {
-	if t == IntegerColumn {
+	if t == IntegerColumn || t == Int32Column {
 		r.args = append(r.args, "["+strings.Join(ids, ",")+"]")
 	} else {
 		array, _ := json.Marshal(ids) // Encoding strings cannot fail.

@@ -59,6 +59,8 @@ var (
 	names = []string{"ann", "ANN", "e", "é", "a'b", `a"b`, `a\b`, `a\`, "{a,b}", "a,b", "a", "NULL", "%s?$1:x", "{}", "');--", "😀", "😁", "7", "007", "<&>"}
 	// numbers have neighbors that are equal as floating-point numbers.
 	numbers = []int64{0, -1, 7, 1 << 53, 1<<53 + 1, math.MaxInt64 - 1, math.MaxInt64, math.MinInt64}
+	// shelves are the values of a 32-bit column.
+	shelves = []int64{0, 1, -1, math.MaxInt32, math.MinInt32}
 	uuids   = []string{"0a1b2c3d-0000-4000-8000-00000000000a", "0a1b2c3d-0000-4000-8000-00000000000b", "0a1b2c3d-0000-4000-8000-00000000000c"}
 )
 
@@ -66,6 +68,7 @@ var allColumns = client.Columns{
 	"id":                        {SQL: "d.id", Type: client.IntegerColumn},
 	"organization@organization": {SQL: "d.organization", Type: client.UUIDColumn},
 	"folder@folder":             {SQL: "d.folder", Type: client.IntegerColumn},
+	"shelf@shelf":               {SQL: "d.shelf", Type: client.Int32Column},
 	"parent@project":            {SQL: "d.parent", Type: client.TextColumn, Template: "d.kind LIKE 'proj%' AND {}"},
 	"parent@space":              {SQL: "d.parent", Type: client.TextColumn, Template: "d.kind = 'space' AND {}"},
 	"label@label":               {SQL: "d.label", Type: client.TextColumn},
@@ -85,7 +88,9 @@ func createTables(dialect client.Dialect) string {
 		text = "text COLLATE NOCASE"
 	}
 	return prelude + fmt.Sprintf(`
-		CREATE TABLE documents (id bigint PRIMARY KEY, organization %[2]s, folder bigint, kind varchar(9), parent %[1]s, label %[1]s, private boolean);
+		CREATE TABLE documents (
+			id bigint PRIMARY KEY, organization %[2]s, folder bigint, kind varchar(9), parent %[1]s, label %[1]s, private boolean, shelf integer
+		);
 		CREATE INDEX by_parent ON documents (parent);
 		CREATE TABLE viewer (document bigint, team %[1]s);
 		CREATE TABLE banned (document bigint, team %[1]s)`, text, uuid)
@@ -129,7 +134,7 @@ func newWorld(seed uint64) *world {
 	}
 	for i, name := range names {
 		// No tuple can have a trailing space, which MariaDB's collations ignore. A NULL in a subquery makes IN return NULL.
-		w.tables.add("documents", 1000+i, nil, nil, "project", name+" ", nil, false)
+		w.tables.add("documents", 1000+i, nil, nil, "project", name+" ", nil, false, nil)
 		w.tables.add("banned", nil, name)
 	}
 	for i := range 12 {
@@ -165,7 +170,7 @@ func (w *world) addDocument(id int64) {
 		w.addTuple("%s#private@user:*", object)
 	}
 	w.tables.add("documents", id, organization, link(w, object+"#folder@folder:", numbers), kind, link(w, object+"#parent@"+kind+":", names),
-		link(w, object+"#label@label:", names), private)
+		link(w, object+"#label@label:", names), private, link(w, object+"#shelf@shelf:", shelves))
 	for _, relation := range []string{"viewer", "banned"} {
 		for _, team := range sample(w, names, 0.06) {
 			w.addTuple("%s#%s@team:%s#member", object, relation, team)
@@ -184,6 +189,12 @@ func (w *world) addUser(user string) {
 	}
 	for _, id := range sample(w, numbers, 0.3) {
 		w.addTuple("folder:%d#viewer@user:%s", id, user)
+	}
+	for _, relation := range []string{"viewer", "blocked"} {
+		// The additional IDs would equal the others if they were truncated to 32 bits.
+		for _, id := range sample(w, append([]int64{1 << 31, 1 << 32, 1<<32 + 1}, shelves...), 0.2) {
+			w.addTuple("shelf:%d#%s@user:%s", id, relation, user)
+		}
 	}
 	for _, id := range sample(w, uuids, 0.25) {
 		w.addTuple("organization:%s#admin@user:%s", id, user)
@@ -236,8 +247,8 @@ func requireCoverage(t *testing.T, filters []*client.RowFilter) {
 		}))...)
 	}
 	for _, want := range []string{
-		"id", "organization@organization", "folder@folder", "parent@project", "parent@space", "viewer@team#member",
-		"not id", "not label@label", "not private@user:*", "not banned@team#member",
+		"id", "organization@organization", "folder@folder", "parent@project", "shelf@shelf", "parent@space", "viewer@team#member",
+		"not id", "not shelf@shelf", "not label@label", "not private@user:*", "not banned@team#member",
 	} {
 		if !slices.Contains(got, want) {
 			t.Errorf("got no filter that tests %q, want one", want)

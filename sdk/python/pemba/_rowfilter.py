@@ -1,12 +1,11 @@
 """Row filters, as in client/rowfilter.go. docs/guides/row-filters.md explains how to use them."""
 
-import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Literal, TypeVar
 
 from . import wire
-from ._columns import Column, can_hold
+from ._columns import Column, can_hold, can_ignore
 from ._errors import PembaError
 from ._headers import Headers
 from ._model import Consistency, ObjectQuery, Tuple
@@ -17,10 +16,10 @@ T = TypeVar("T")
 # The depth that the API guarantees for the tree of a filter.
 _MAX_DEPTH = 32
 
-# Marks the parameters in rendered SQL until they get the driver's placeholders. SQL cannot contain this character.
+# Stands for %s until the other percent signs in the SQL are escaped. SQL cannot contain this character.
 _MARK = "\0"
 
-_PLACEHOLDERS = {"format": "%s", "qmark": "?", "dollar": "${}"}
+_PLACEHOLDERS = {"format": _MARK, "qmark": "?", "dollar": "${}"}
 
 
 @dataclass(frozen=True)
@@ -58,7 +57,7 @@ class _Junction:
 class RowFilter:
     """A predicate that selects the rows that a subject may access. Threads may share it.
 
-    Add it to a query with sql, named_sql or fold, and pass the rows that you display through the client's check_page. It can contain
+    Add it to a query with sql or fold, and pass the rows that you display through the client's check_page. It can contain
     other customers' IDs, so never send it to a browser.
 
     Attributes:
@@ -82,27 +81,43 @@ class RowFilter:
     ) -> tuple[str, list[Any]]:
         """Returns a parenthesized condition for a WHERE clause, and its parameters. IDs never appear in the text.
 
+        The text names tables as the columns do, so use it only in queries whose aliases you control. With an ORM, use fold.
+
         Args:
-            dialect: "postgresql", "mysql", "mariadb" or "sqlite". Anything else raises ValueError.
+            dialect: "postgresql", "sqlite", or "mysql", which includes MariaDB. Anything else raises ValueError.
             before: The query's parameters that precede the condition. The returned parameters begin with them.
             paramstyle: "format" writes %s, "qmark" writes ?, and "dollar" writes $1, as asyncpg needs. The default is "qmark" for SQLite,
-                and "format" otherwise. Django always needs "format".
+                and "format" otherwise.
         """
+        if dialect not in DIALECTS:
+            raise ValueError(f'unknown dialect {dialect!r}; use "postgresql", "mysql" or "sqlite"')
         style = paramstyle or ("qmark" if dialect == "sqlite" else "format")
         if style not in _PLACEHOLDERS:
             raise ValueError(f'unknown paramstyle {style!r}; use "format", "qmark" or "dollar"')
         if isinstance(before, str):
             raise TypeError("before must be a list of parameters, not a string")
-        text, values = self._render(dialect)
-        if style == "format":
-            text = text.replace("%", "%%")
-        return _fill(text, [_PLACEHOLDERS[style].format(len(before) + i + 1) for i in range(len(values))]), [*before, *values]
+        for name, column in self._columns.items():
+            if not column.sql:
+                raise ValueError(f'the column "{name}" has no SQL expression')
+        values = list(before)
 
-    def named_sql(self, dialect: str, *, prefix: str = "pemba") -> tuple[str, dict[str, Any]]:
-        """Is like sql, but for SQLAlchemy's text: the placeholders are :pemba_0 and so on. Two filters in one query need different prefixes."""
-        text, values = self._render(dialect)
-        parameters = {f"{prefix}_{i}": value for i, value in enumerate(values)}
-        return _fill(text, [":" + name for name in parameters]), parameters
+        def bind(value: object) -> str:
+            values.append(value)
+            return _PLACEHOLDERS[style].format(len(values))
+
+        def test(column: str, ids: list[str]) -> str:
+            return render_in(dialect, self._columns[column], ids, bind)
+
+        text = self.fold(
+            in_=test,
+            # NOT would lose the rows for which the test is NULL.
+            not_in=lambda column, ids: f"({test(column, ids)} IS NOT TRUE)",
+            or_=lambda operands: f"({' OR '.join(operands)})",
+            and_=lambda operands: f"({' AND '.join(operands)})",
+        )
+        if style == "format":
+            text = text.replace("%", "%%").replace(_MARK, "%s")
+        return text, values
 
     def fold(
         self, *, in_: Callable[[str, list[str]], T], not_in: Callable[[str, list[str]], T], or_: Callable[[list[T]], T], and_: Callable[[list[T]], T],
@@ -112,7 +127,7 @@ class RowFilter:
         Args:
             in_: Matches the rows that have any of the IDs in a column. The IDs are canonical for the column's type. They can be empty only
                 for the column "id", and then no row must match.
-            not_in: The exact negation of in_. Unlike SQL's NOT IN, it must match NULL.
+            not_in: The exact negation of in_. Unlike SQL's NOT IN, it must match NULL. Without IDs, it matches every row.
             or_: Matches if any operand does. It gets at least one.
             and_: Matches if all operands do. It gets at least one.
         """
@@ -129,30 +144,6 @@ class RowFilter:
 
         return visit(self._root)
 
-    def _render(self, dialect: str) -> tuple[str, list[object]]:
-        if dialect not in DIALECTS:
-            raise ValueError(f'unknown dialect {dialect!r}; use "postgresql", "mysql" or "sqlite"')
-        for name, column in self._columns.items():
-            if not column.sql:
-                raise ValueError(f'the column "{name}" has no SQL expression')
-        values: list[object] = []
-
-        def bind(value: object) -> str:
-            values.append(value)
-            return _MARK
-
-        def test(column: str, ids: list[str]) -> str:
-            return render_in(dialect, self._columns[column], ids, bind)
-
-        text = self.fold(
-            in_=test,
-            # NOT would lose the rows for which the test is NULL.
-            not_in=lambda column, ids: f"({test(column, ids)} IS NOT TRUE)",
-            or_=lambda operands: f"({' OR '.join(operands)})",
-            and_=lambda operands: f"({' AND '.join(operands)})",
-        )
-        return text, values
-
 
 def encode_within(within: Within) -> dict[str, Any]:
     if not isinstance(within, Within) or isinstance(within.ids, str):
@@ -161,11 +152,6 @@ def encode_within(within: Within) -> dict[str, Any]:
     if not all(isinstance(id, str) for id in ids):
         raise TypeError("the IDs of within must be strings")
     return {"column": within.column, "ids": ids}
-
-
-def _fill(text: str, placeholders: list[str]) -> str:
-    remaining = iter(placeholders)
-    return re.sub(_MARK, lambda _: next(remaining), text)
 
 
 def _malformed(fault: str) -> PembaError:
@@ -191,8 +177,8 @@ def _decode_test(is_negated: bool, column: str, listed: list[str], columns: dict
         raise _malformed("an empty exclusion")
     type = columns[column].type
     ids = [id for id in listed if can_hold(type, id)]
-    if is_negated and len(ids) < len(listed):
+    if is_negated and (misspelled := [id for id in set(listed).difference(ids) if not can_ignore(type, id)]):
         # The application may spell its IDs differently, and dropping this one would then lift a ban.
-        fault = f'the filter excludes the ID "{min(set(listed) - set(ids))}" from the column "{column}", but that is not a canonical {type}'
+        fault = f'the filter excludes the ID "{min(misspelled)}" from the column "{column}", but that is not a canonical {type}'
         raise PembaError(f"{fault}; correct the tuple or the column's type", "invalid_argument", reason="INVALID_FIELD", field="columns")
     return _Test(is_negated, column if ids else "id", ids)

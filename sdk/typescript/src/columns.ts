@@ -5,8 +5,9 @@ import { refuseUnknown } from "./model.js";
 /**
  * Says which IDs a column can hold. An integer has 64 bits and no leading zeros, and a UUID is in lowercase with hyphens. Other
  * IDs match no row, and a filter that excludes one is an error. "boolean" is the type of wildcard columns, such as "private@user:*".
+ * Use "int32" for PostgreSQL's integer and serial, where it is many times faster than "integer". It ignores IDs outside its range.
  */
-export type ColumnType = "text" | "integer" | "uuid" | "boolean";
+export type ColumnType = "text" | "integer" | "int32" | "uuid" | "boolean";
 
 /** Says where and how a table stores IDs. Its SQL becomes part of the query verbatim, so it must never come from user input. */
 export interface Column {
@@ -30,7 +31,7 @@ export type Columns = { readonly id: Column } & Readonly<Record<string, Column>>
 export function validateColumns(columns: Columns): ReadonlyMap<string, Column> {
   if (!columns?.id) throw new TypeError(`the column "id" is missing; map it to the column that holds the object's ID`);
   return new Map(Object.entries(columns).map(([name, { sql, type, template, ...rest }]) => {
-    const types = name.endsWith(":*") ? ["boolean"] : ["text", "integer", "uuid"];
+    const types = name.endsWith(":*") ? ["boolean"] : ["text", "integer", "int32", "uuid"];
     if (!types.includes(type)) throw new TypeError(`the type of the column "${name}" must be ${types.join(" or ")}, but is ${type}`);
     refuseUnknown(`the column "${name}"`, rest);
     if (template && template.split("{}").length !== 2) throw new TypeError(`the template of the column "${name}" must contain {} exactly once`);
@@ -38,10 +39,18 @@ export function validateColumns(columns: Columns): ReadonlyMap<string, Column> {
   }));
 }
 
+const INTEGER = /^(0|-?[1-9][0-9]*)$/;
+
+/** Reports whether an ID that the type cannot hold is certainly no other spelling of one that it can. */
+export function canIgnore(type: ColumnType, id: string): boolean {
+  return type === "int32" && INTEGER.test(id);
+}
+
 export function canHold(type: ColumnType, id: string): boolean {
   switch (type) {
     case "integer":
-      return /^(0|-?[1-9][0-9]{0,18})$/.test(id) && BigInt.asIntN(64, BigInt(id)) === BigInt(id);
+    case "int32":
+      return INTEGER.test(id) && BigInt.asIntN(type === "int32" ? 32 : 64, BigInt(id)) === BigInt(id);
     case "uuid":
       return /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/.test(id);
     case "boolean":

@@ -1,6 +1,6 @@
 // Row filters, as in client/rowfilter.go. docs/guides/row-filters.md explains how to use them.
 
-import { canHold, type Column, type Columns } from "./columns.js";
+import { canHold, canIgnore, type Column, type Columns } from "./columns.js";
 import { PembaError } from "./errors.js";
 import { isValidId, refuseUnknown, type Result } from "./model.js";
 import type { QueryOptions } from "./options.js";
@@ -31,7 +31,7 @@ export interface FoldFunctions<T> {
    * They are canonical for the column's type. Convert integers with BigInt, because Number rounds them above 2^53.
    */
   in(column: string, ids: string[]): T;
-  /** The exact negation of "in". Unlike SQL's NOT IN, it must match NULL. */
+  /** The exact negation of "in". Unlike SQL's NOT IN, it must match NULL. Without IDs, it matches every row. */
   notIn(column: string, ids: string[]): T;
   or(operands: T[]): T;
   and(operands: T[]): T;
@@ -43,7 +43,7 @@ type Node = { op: "or" | "and"; operands: Node[] } | { op: "in" | "notIn"; colum
 type CheckIds = (ids: string[]) => Promise<{ results: Result[] }>;
 
 /**
- * A predicate that selects the rows that a subject may access. Add it to a query with sql, template or fold, and pass the rows
+ * A predicate that selects the rows that a subject may access. Add it to a query with sql or fold, and pass the rows
  * that you display through checkPage. It can contain other customers' IDs, so never send its SQL or its values to a browser.
  */
 export class RowFilter {
@@ -71,18 +71,27 @@ export class RowFilter {
   /**
    * Renders a parenthesized condition for a WHERE clause, with the placeholders $1, $2 and so on for PostgreSQL, and ? otherwise.
    * "before" has the query's parameters that precede the condition, and "values" begins with them. IDs never appear in the text.
+   * The text names tables as the columns do, so use it only in queries whose aliases you control. With an ORM, use fold.
    */
   sql<Value = never>(dialect: Dialect, before: readonly Value[] = []): { text: string; values: (Value | string)[] } {
+    if (!Object.hasOwn(DIALECTS, dialect)) throw new TypeError(`unknown dialect "${dialect}"; use "postgresql", "mysql" or "sqlite"`);
+    for (const [name, { sql }] of this.#columns) {
+      if (!sql || typeof sql !== "string") throw new TypeError(`the column "${name}" has no SQL expression; set its property "sql" to a string`);
+    }
     const values: (Value | string)[] = [...before];
-    const text = this.#render(dialect, values, () => (dialect === "postgresql" ? `$${values.length}` : "?"));
+    const bind = (value: string) => {
+      values.push(value);
+      return dialect === "postgresql" ? `$${values.length}` : "?";
+    };
+    const test = (column: string, ids: string[]) => renderIn(dialect, this.#columns.get(column)!, ids, bind);
+    const text = this.fold({
+      in: test,
+      // NOT would lose the rows for which the test is NULL.
+      notIn: (column, ids) => `(${test(column, ids)} IS NOT TRUE)`,
+      or: (operands) => `(${operands.join(" OR ")})`,
+      and: (operands) => `(${operands.join(" AND ")})`,
+    });
     return { text, values };
-  }
-
-  /** Is like sql, but passes the condition to a template tag, such as Drizzle's sql or Prisma.sql, and returns its result. */
-  template<T>(dialect: Dialect, tag: (strings: TemplateStringsArray, ...values: string[]) => T): T {
-    const values: string[] = [];
-    const strings = this.#render(dialect, values, () => "\0").split("\0");
-    return tag(Object.assign(strings, { raw: [...strings] }), ...values);
   }
 
   /** Translates the filter for a query builder or a search engine, from the leaves up. It throws if a function returns undefined. */
@@ -110,26 +119,6 @@ export class RowFilter {
     const { results } = await this.#check(ids.filter(isValidId));
     for (const { error } of results) if (error) throw error;
     return rows.filter((_, i) => isValidId(ids[i]!)).filter((_, i) => results[i]!.allowed);
-  }
-
-  /** Returns the condition, and appends its parameters to values. placeholder returns the text for the last of them. */
-  #render(dialect: Dialect, values: unknown[], placeholder: () => string): string {
-    if (!Object.hasOwn(DIALECTS, dialect)) throw new TypeError(`unknown dialect "${dialect}"; use "postgresql", "mysql" or "sqlite"`);
-    for (const [name, { sql }] of this.#columns) {
-      if (!sql || typeof sql !== "string") throw new TypeError(`the column "${name}" has no SQL expression; set its property "sql" to a string`);
-    }
-    const bind = (value: string) => {
-      values.push(value);
-      return placeholder();
-    };
-    const test = (column: string, ids: string[]) => renderIn(dialect, this.#columns.get(column)!, ids, bind);
-    return this.fold({
-      in: test,
-      // NOT would lose the rows for which the test is NULL.
-      notIn: (column, ids) => `(${test(column, ids)} IS NOT TRUE)`,
-      or: (operands) => `(${operands.join(" OR ")})`,
-      and: (operands) => `(${operands.join(" AND ")})`,
-    });
   }
 }
 
@@ -160,9 +149,10 @@ function decodeTest(op: "in" | "notIn", { column, ids: all = [] }: wire.ColumnVa
   if (!type) throw malformed(`the unknown column "${column}"`);
   if (op === "notIn" && all.length === 0) throw malformed("an empty exclusion");
   const ids = all.filter((id) => canHold(type, id));
-  if (op === "notIn" && ids.length < all.length) {
+  const misspelled = op === "notIn" && ids.length < all.length ? all.find((id) => !canHold(type, id) && !canIgnore(type, id)) : undefined;
+  if (misspelled !== undefined) {
     // The application may spell its IDs differently, and dropping this one would then lift a ban.
-    const fault = `the filter excludes the ID "${all.find((id) => !canHold(type, id))}" from the column "${column}", but that is not a canonical ${type}`;
+    const fault = `the filter excludes the ID "${misspelled}" from the column "${column}", but that is not a canonical ${type}`;
     throw new PembaError("invalid_argument", `${fault}; correct the tuple or the column's type`, { reason: "INVALID_FIELD", field: "columns" });
   }
   return { op, column: ids.length > 0 ? column : "id", ids };

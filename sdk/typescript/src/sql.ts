@@ -8,20 +8,22 @@ export type Dialect = "postgresql" | "mysql" | "sqlite";
 /** Adds a parameter, and returns its placeholder. */
 export type Bind = (value: string) => string;
 
+const isInteger = (type: ColumnType) => type === "integer" || type === "int32";
+
 export const DIALECTS: Record<Dialect, (value: string, type: ColumnType, ids: readonly string[], bind: Bind) => string> = {
   postgresql(value, type, ids, bind) {
     const array = bind(`{${ids.map((id) => `"${id.replace(/["\\]/g, "\\$&")}"`).join(",")}}`);
     if (type === "text") return `${value} = ANY (CAST(${array} AS text[]) COLLATE "default")`;
-    return `${value} = ANY (CAST(${array} AS ${type === "integer" ? "bigint" : "uuid"}[]))`;
+    return `${value} = ANY (CAST(${array} AS ${type === "uuid" ? "uuid" : type === "int32" ? "integer" : "bigint"}[]))`;
   },
   mysql(value, type, ids, bind) {
-    const list = ids.map((id) => (type === "integer" ? `CAST(${bind(id)} AS SIGNED)` : bind(id)));
+    const list = ids.map((id) => (isInteger(type) ? `CAST(${bind(id)} AS SIGNED)` : bind(id)));
     if (type !== "text") return `${value} IN (${list.join(", ")})`;
     list[0] = `CONVERT(${list[0]} USING utf8mb4) COLLATE utf8mb4_bin`;
     return `(${value} IN (${list.join(", ")}) AND LENGTH(${value}) = LENGTH(RTRIM(${value})))`;
   },
   sqlite(value, type, ids, bind) {
-    const array = bind(type === "integer" ? `[${ids.join(",")}]` : JSON.stringify(ids));
+    const array = bind(isInteger(type) ? `[${ids.join(",")}]` : JSON.stringify(ids));
     return `${value}${type === "text" ? " COLLATE BINARY" : ""} IN (SELECT +value FROM json_each(${array}))`;
   },
 };
