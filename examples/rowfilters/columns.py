@@ -6,5 +6,4 @@ COLUMNS = {
     "id": Column("documents.id", "integer"),
     "folder@folder": Column("documents.folder_id", "integer"),
     "private@user:*": Column("documents.private", "boolean"),
-    "viewer@team#member": Column("shares.team", "text", template="documents.id IN (SELECT document_id FROM shares WHERE {})"),
 }

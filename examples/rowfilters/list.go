@@ -22,10 +22,9 @@ import (
 const pageSize = 20
 
 var columns = client.Columns{
-	"id":                 {SQL: "documents.id", Type: client.IntegerColumn},
-	"folder@folder":      {SQL: "documents.folder_id", Type: client.IntegerColumn},
-	"private@user:*":     {SQL: "documents.private", Type: client.BooleanColumn},
-	"viewer@team#member": {SQL: "shares.team", Type: client.TextColumn, Template: "documents.id IN (SELECT document_id FROM shares WHERE {})"},
+	"id":             {SQL: "documents.id", Type: client.IntegerColumn},
+	"folder@folder":  {SQL: "documents.folder_id", Type: client.IntegerColumn},
+	"private@user:*": {SQL: "documents.private", Type: client.BooleanColumn},
 }
 
 // A Document is a row of the table.

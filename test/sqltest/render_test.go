@@ -99,6 +99,7 @@ func createTables(dialect client.Dialect) string {
 // A world has the same random data as tuples and as rows.
 type world struct {
 	*rand.Rand
+	seed                     uint64
 	users, documents, tuples []string
 	tables                   tables
 	// organizations maps each document to its organization, or to nil.
@@ -125,7 +126,7 @@ func link[T any](w *world, prefix string, values []T) any {
 }
 
 func newWorld(seed uint64) *world {
-	w := &world{Rand: rand.New(rand.NewPCG(seed, 0)), tables: tables{}, organizations: map[string]any{}}
+	w := &world{Rand: rand.New(rand.NewPCG(seed, 0)), seed: seed, tables: tables{}, organizations: map[string]any{}}
 	for _, id := range numbers {
 		w.addDocument(id)
 	}
@@ -289,5 +290,32 @@ func TestSQL_SelectsWhatCheckAllows(t *testing.T) {
 				}
 			}
 		}
+		testTranslations(t, c, url, d, w)
 	})
+}
+
+// testTranslations runs the function "translate" of the ORM recipes on columns that ignore case and contain NULL.
+func testTranslations(t *testing.T, c *client.Client, url string, d database, w *world) {
+	columns := client.Columns{}
+	for _, name := range []string{"id", "folder@folder", "shelf@shelf", "label@label", "private@user:*"} {
+		columns[name] = allColumns[name]
+	}
+	var questions []question
+	var want [][]string
+	for _, user := range append([]string{"many"}, w.users...) {
+		questions, want = append(questions, question{User: user, Columns: columns}), append(want, allowed(t, c, user, w.documents))
+	}
+	arguments := fields{"url": url, "database": d, "questions": questions}
+	got := map[string][][]string{
+		"Django":     drive[[][]string](t, "Python", "django_select", arguments),
+		"SQLAlchemy": drive[[][]string](t, "Python", "sqlalchemy_select", arguments),
+	}
+	if d.Dialect == client.PostgreSQL {
+		got["Drizzle"] = drive[[][]string](t, "TypeScript", "drizzleSelect", arguments)
+	}
+	for recipe, ids := range got {
+		if diff := cmp.Diff(want, ids); diff != "" {
+			t.Errorf("seed %d, %s (-want +got):\n%s", w.seed, recipe, diff)
+		}
+	}
 }

@@ -21,6 +21,21 @@ async function* pages(module, close) {
   await close(db);
 }
 
+/** Runs the queries that a function returns for each user's filter. */
+async function* linkQueries(columns, queries) {
+  for (const user of input.users) {
+    for (const [name, query] of Object.entries(queries(await client.rowFilter(queryOf(user), { columns })))) {
+      yield { name, user, ids: (await query).map((row) => String(row.id)) };
+    }
+  }
+}
+
+/** Returns the Drizzle recipe, and the same instance of Drizzle that it uses. */
+async function importDrizzle() {
+  const modules = ["dist/drizzle.js", ...["", "pg-core/", "node-postgres/"].map((name) => `node_modules/drizzle-orm/${name}index.js`)];
+  return Object.assign({}, ...(await Promise.all(modules.map((module) => import(new URL(module, recipes))))));
+}
+
 const commands = {
   async *render({ dialect, questions }) {
     for (const { User, Columns, Within } of questions) {
@@ -51,6 +66,55 @@ const commands = {
     await assert.rejects(filter.checkPage([1], Number), TypeError);
   },
   drizzle: () => pages("dist/drizzle.js", (db) => db.$client.end()),
+  async *drizzleLoadMore({ database, user }) {
+    const { connect, loadMore } = await importDrizzle();
+    const db = connect(database.URL);
+    let page;
+    do {
+      page = await loadMore(client, db, { type: "user", id: user }, page?.at(-1));
+      yield* page.map((row) => String(row.id));
+    } while (page.length === 20);
+    await db.$client.end();
+  },
+  async *drizzleSelect({ database, questions }) {
+    const { bigint, boolean, connect, integer, pgTable, text, translate } = await importDrizzle();
+    const db = connect(database.URL);
+    const table = pgTable("documents", { id: bigint({ mode: "bigint" }), folder: bigint({ mode: "bigint" }), shelf: integer(), label: text(), private: boolean() });
+    for (const { User, Columns } of questions) {
+      const columns = columnsOf(Columns);
+      const fields = Object.fromEntries(Object.keys(columns).map((name) => [name, table[name.split("@")[0]]]));
+      const rows = await db.select().from(table).where(translate(await client.rowFilter(queryOf(User), { columns }), columns, fields));
+      yield rows.map((row) => String(row.id)).sort();
+    }
+    await db.$client.end();
+  },
+  async *drizzleLinks({ database }) {
+    const { alias, and, bigint, columns, documents, drizzle, eq, inArray, pgTable, relations, visible } = await importDrizzle();
+    const links = pgTable("links", { id: bigint("source_id", { mode: "bigint" }), targetId: bigint("target_id", { mode: "bigint" }) });
+    const db = drizzle(database.URL, { schema: {
+      documents, links,
+      ofDocuments: relations(documents, ({ one }) => ({ link: one(links, { fields: [documents.id], references: [links.id] }) })),
+      ofLinks: relations(links, ({ one }) => ({ target: one(documents, { fields: [links.targetId], references: [documents.id] }) })),
+    } });
+    const target = alias(documents, "target");
+    const sources = () => db.select({ id: documents.id }).from(documents).innerJoin(links, eq(links.id, documents.id));
+    yield* linkQueries(columns, (filter) => ({
+      "self-join": sources().innerJoin(target, eq(target.id, links.targetId)).where(and(visible(filter), visible(filter, target))),
+      subquery: sources().where(and(visible(filter), inArray(links.targetId, db.select({ id: documents.id }).from(documents).where(visible(filter))))),
+      relation: db.query.documents.findMany({ where: visible(filter), with: { link: { with: { target: { where: visible(filter) } } } } })
+        .then((rows) => rows.filter((row) => row.link?.target)),
+    }));
+    await db.$client.end();
+  },
+  async *prismaLinks({ database }) {
+    const { columns, connect, visible } = await import(new URL("prisma/dist/list.js", recipes));
+    const prisma = connect(database.URL);
+    yield* linkQueries(columns, (filter) => ({
+      "self-join": prisma.link.findMany({ where: { source: visible(filter), target: visible(filter) } }).then((links) => links.map((l) => ({ id: l.sourceId }))),
+      subquery: prisma.document.findMany({ where: { AND: [visible(filter), { outgoing: { some: { target: visible(filter) } } }] } }),
+    }));
+    await prisma.$disconnect();
+  },
   prisma: () => pages("prisma/dist/list.js", (prisma) => prisma.$disconnect()),
 };
 

@@ -105,7 +105,30 @@ def mistakes(url, mappings):
     rejects(client.check_page, row_filter, [1], id=int)
 
 
-def django_pages(url, database, visits):
+def explain_total(url, database, user):
+    from columns import COLUMNS
+
+    where, values = client_of(url).row_filter(query_of(user), columns=COLUMNS).sql("postgresql")
+    cursor = connect(database)[0].cursor()
+    cursor.execute("EXPLAIN SELECT count(*) FROM documents WHERE " + where, values)
+    return [line for line, in cursor.fetchall()]
+
+
+def link_queries(url, users, queries):
+    """Runs the queries that a function returns for each user's filter."""
+    from columns import COLUMNS
+
+    client = client_of(url)
+    for user in users:
+        for name, ids in queries(client.row_filter(query_of(user), columns=COLUMNS)).items():
+            yield {"Name": name, "User": user, "IDs": [str(id) for id in ids]}
+
+
+# The fields of the models for the table of render_test.go.
+FIELDS = {"id": "id", "folder@folder": "folder", "shelf@shelf": "shelf", "label@label": "label", "private@user:*": "private"}
+
+
+def start_django(database):
     import django.conf
 
     if database["Dialect"] == "mysql":
@@ -115,14 +138,124 @@ def django_pages(url, database, visits):
         pymysql.install_as_MySQLdb()
     address, engine = urlsplit(database["URL"]), "django.db.backends." + database["Dialect"].replace("sqlite", "sqlite3")
     settings = {"ENGINE": engine, "NAME": address.path[1:], "USER": address.username, "HOST": address.hostname, "PORT": address.port}
+    if database["Dialect"] == "mysql":
+        settings["OPTIONS"] = {"charset": "utf8mb4"}
     django.conf.settings.configure(DATABASES={"default": settings})
     django.setup()
+
+
+def django_pages(url, database, visits):
+    start_django(database)
     from with_django import list_documents
 
     client = client_of(url)
     for user, number in visits:
         page = list_documents(client, pemba.Subject("user", user), number)
         yield {"User": user, "Number": page.number, "Total": page.paginator.count, "IDs": [str(document.id) for document in page]}
+
+
+def django_links(url, database, users):
+    start_django(database)
+    from django.db import models
+    from with_django import Document, visible
+
+    class Link(models.Model):
+        source = models.OneToOneField(Document, models.CASCADE, primary_key=True, related_name="outgoing")
+        target = models.ForeignKey(Document, models.CASCADE, related_name="incoming")
+
+        class Meta:
+            app_label = "documents"
+            db_table = "links"
+
+    def queries(row_filter):
+        documents = Document.objects.filter(visible(row_filter))
+        links = Link.objects.filter(visible(row_filter, "source__"))
+        return {name: found.values_list("pk", flat=True) for name, found in {
+            "self-join": links.filter(visible(row_filter, "target__")),
+            "in": links.filter(target__in=documents),
+            "Subquery": documents.filter(id__in=models.Subquery(Link.objects.filter(target__in=documents).values("source"))),
+            "Exists": links.filter(models.Exists(documents.filter(id=models.OuterRef("target")))),
+        }.items()}
+
+    return link_queries(url, users, queries)
+
+
+def django_select(url, database, questions):
+    start_django(database)
+    from django.db import models
+    from with_django import translate
+
+    class Row(models.Model):
+        id = models.BigIntegerField(primary_key=True)
+        folder = models.BigIntegerField(null=True)
+        shelf = models.IntegerField(null=True)
+        label = models.CharField(max_length=50, null=True)
+        private = models.BooleanField(null=True)
+
+        class Meta:
+            app_label = "documents"
+            db_table = "documents"
+
+    client = client_of(url)
+    for question in questions:
+        where = translate(filter_of(client, question), columns_of(question["Columns"]), FIELDS)
+        yield sorted(str(row.id) for row in Row.objects.filter(where))
+
+
+def sqlalchemy_select(url, database, questions):
+    import sqlalchemy as sa
+    from with_sqlalchemy import translate
+
+    types = {"id": sa.BigInteger, "folder": sa.BigInteger, "shelf": sa.Integer, "label": sa.String, "private": sa.Boolean}
+    table = sa.Table("documents", sa.MetaData(), *(sa.Column(name, type) for name, type in types.items()))
+    client, connection = client_of(url), sa.create_engine(database["URL"]).connect()
+    for question in questions:
+        where = translate(filter_of(client, question), columns_of(question["Columns"]), {name: table.c[field] for name, field in FIELDS.items()})
+        yield sorted(str(id) for id in connection.scalars(sa.select(table.c.id).where(where)))
+
+
+def sqlalchemy_links(url, database, users):
+    import sqlalchemy as sa
+    from sqlalchemy import orm
+    from with_sqlalchemy import Base, Document, visible
+
+    links = sa.Table("links", Base.metadata, sa.Column("source_id", sa.ForeignKey(Document.id)), sa.Column("target_id", sa.ForeignKey(Document.id)))
+    Document.targets = orm.relationship(Document, links, primaryjoin=Document.id == links.c.source_id, secondaryjoin=Document.id == links.c.target_id)
+    engine, target = sa.create_engine(database["URL"]), orm.aliased(Document)
+
+    def queries(row_filter):
+        where = visible(row_filter)
+        sources = sa.select(Document.id).where(where)
+
+        def load(loader):
+            query = sa.select(Document).options(loader(Document.targets), orm.with_loader_criteria(Document, where, include_aliases=True))
+            with orm.Session(engine) as session:
+                return [document.id for document in session.scalars(query).unique() if document.targets]
+
+        with orm.Session(engine) as session:
+            return {
+                "self-join": session.scalars(sources.join(Document.targets.of_type(target)).where(visible(row_filter, target))).all(),
+                "subquery": session.scalars(sources.join(links, links.c.source_id == Document.id).where(links.c.target_id.in_(sources))).all(),
+                "any": session.scalars(sources.where(Document.targets.any(where))).all(),
+                "joinedload": load(orm.joinedload),
+                "selectinload": load(orm.selectinload),
+            }
+
+    return link_queries(url, users, queries)
+
+
+def sqlalchemy_load_more(url, database, user):
+    import sqlalchemy.orm
+    from with_sqlalchemy import load_more
+
+    client, after = client_of(url), None
+    with sqlalchemy.orm.Session(sqlalchemy.create_engine(database["URL"])) as session:
+        while True:
+            page = load_more(client, session, pemba.Subject("user", user), after)
+            yield from (str(document.id) for document in page)
+            if len(page) < 20:
+                return
+            after = page[-1]
 
 
 def sqlalchemy_pages(url, database, visits):
