@@ -44,13 +44,14 @@ func (c *Client) Export(ctx context.Context, r ExportRequest) iter.Seq2[ExportPa
 				Tenant: c.tenant(r.Tenant), Filter: optionalFilterMessage(r.Filter), Consistency: position.consistency.message(), Cursor: position.cursor,
 			})
 		},
-		read: func(m *pb.ExportResponse) ([]ExportPart, Page) {
-			part := ExportPart{Schema: m.GetSchema(), Tuples: make([]tuple.Tuple, len(m.GetTuples())), Token: m.GetToken()}
+		read: func(m *pb.ExportResponse) (int, Page) { return 1, Page{Token: m.GetToken(), Cursor: m.GetCursor()} },
+		result: func(m *pb.ExportResponse, _ int, part *ExportPart) error {
+			*part = ExportPart{Schema: m.GetSchema(), Tuples: make([]tuple.Tuple, len(m.GetTuples())), Token: m.GetToken()}
 			part.Constraints = constraintsFrom(m.GetConstraints())
 			for i, t := range m.GetTuples() {
 				part.Tuples[i] = tuplepb.From(t)
 			}
-			return []ExportPart{part}, Page{Token: m.GetToken(), Cursor: m.GetCursor()}
+			return nil
 		},
 	})
 }

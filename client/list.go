@@ -121,7 +121,7 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 	if err != nil {
 		return errorSeq[Listed](err)
 	}
-	results := list(ctx, c, listStream[pb.ListObjectsResponse, Listed]{
+	return list(ctx, c, listStream[pb.ListObjectsResponse, Listed]{
 		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page, isQuestion: true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListObjects(ctx, &pb.ListObjectsRequest{
@@ -131,15 +131,12 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},
-		read: func(m *pb.ListObjectsResponse) ([]Listed, Page) {
-			out := make([]Listed, len(m.GetObjects()))
-			for i, o := range m.GetObjects() {
-				out[i] = listedFrom(o.GetId(), o.GetDecision(), o.GetMissingContext(), o.GetError())
-			}
-			return out, pageFrom(m, m.GetCursor())
+		read: func(m *pb.ListObjectsResponse) (int, Page) { return len(m.GetObjects()), pageFrom(m, m.GetCursor()) },
+		result: func(m *pb.ListObjectsResponse, i int, out *Listed) error {
+			o := m.GetObjects()[i]
+			return out.decode(o.GetId(), o.GetDecision(), o.GetMissingContext(), o.GetError(), r.IncludeErrors)
 		},
 	})
-	return failOnItemError(results, r.IncludeErrors)
 }
 
 // ListSubjects yields the subjects that have a permission on an object, each once. If a server fails, the
@@ -150,7 +147,7 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 	if err != nil {
 		return errorSeq[Listed](err)
 	}
-	results := list(ctx, c, listStream[pb.ListSubjectsResponse, Listed]{
+	return list(ctx, c, listStream[pb.ListSubjectsResponse, Listed]{
 		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page, isQuestion: true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
@@ -161,16 +158,13 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},
-		read: func(m *pb.ListSubjectsResponse) ([]Listed, Page) {
-			out := make([]Listed, len(m.GetSubjects()))
-			for i, s := range m.GetSubjects() {
-				out[i] = listedFrom(s.GetId(), s.GetDecision(), s.GetMissingContext(), s.GetError())
-				out[i].ExcludedIDs = s.GetExcludedIds()
-			}
-			return out, pageFrom(m, m.GetCursor())
+		read: func(m *pb.ListSubjectsResponse) (int, Page) { return len(m.GetSubjects()), pageFrom(m, m.GetCursor()) },
+		result: func(m *pb.ListSubjectsResponse, i int, out *Listed) error {
+			s := m.GetSubjects()[i]
+			out.ExcludedIDs = s.GetExcludedIds()
+			return out.decode(s.GetId(), s.GetDecision(), s.GetMissingContext(), s.GetError(), r.IncludeErrors)
 		},
 	})
-	return failOnItemError(results, r.IncludeErrors)
 }
 
 // A ReadRequest asks for the stored tuples that match a Filter.
@@ -211,26 +205,28 @@ func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
 			})
 		},
-		read: func(m *pb.ReadResponse) ([]tuple.Tuple, Page) {
-			out := make([]tuple.Tuple, len(m.GetTuples()))
-			for i, t := range m.GetTuples() {
-				out[i] = tuplepb.From(t)
-			}
-			return out, Page{Token: m.GetToken(), Cursor: m.GetCursor()}
+		read: func(m *pb.ReadResponse) (int, Page) {
+			return len(m.GetTuples()), Page{Token: m.GetToken(), Cursor: m.GetCursor()}
+		},
+		result: func(m *pb.ReadResponse, i int, out *tuple.Tuple) error {
+			*out = tuplepb.From(m.GetTuples()[i])
+			return nil
 		},
 	})
 }
 
-func listedFrom(id string, d pb.Decision, missing []string, err *pb.Error) Listed {
-	l := Listed{ID: id, Decision: decisionFrom(d), Missing: missing}
-	switch {
-	case err != nil:
-		l.Decision = NoDecision
-		l.Err = itemError(err)
-	case l.Decision == NoDecision:
-		l.Err = NoDecision.requireKnown()
+// decode sets all fields of l but ExcludedIDs. Unless includeErrors is set, it returns the result's error.
+// The server fails such a list itself, but it cannot tell which decisions this client does not know.
+func (l *Listed) decode(id string, d pb.Decision, missing []string, err *pb.Error, includeErrors bool) error {
+	l.ID, l.Decision, l.Missing = id, decisionFrom(d), missing
+	l.Err = l.Decision.requireKnown()
+	if err != nil {
+		l.Decision, l.Err = NoDecision, itemError(err)
 	}
-	return l
+	if includeErrors {
+		return nil
+	}
+	return l.Err
 }
 
 // A listResponse is a response of ListObjects, ListSubjects or ListPermissions.
@@ -243,23 +239,6 @@ type listResponse interface {
 
 func pageFrom(m listResponse, cursor string) Page {
 	return Page{Token: m.GetToken(), Cursor: cursor, Time: m.GetDecisionTime().AsTime(), Omitted: int(m.GetOmittedCount()), Missing: m.GetMissingContext()}
-}
-
-// failOnItemError ends a list at the first result that has an error, unless includeErrors is set. The
-// server does the same, but it cannot tell which decisions this client does not know.
-func failOnItemError(results iter.Seq2[Listed, error], includeErrors bool) iter.Seq2[Listed, error] {
-	if includeErrors {
-		return results
-	}
-	return func(yield func(Listed, error) bool) {
-		results(func(l Listed, err error) bool {
-			if l.Err != nil {
-				yield(Listed{}, l.Err)
-				return false
-			}
-			return yield(l, err)
-		})
-	}
 }
 
 // errorSeq returns a sequence that yields only err.
@@ -279,8 +258,7 @@ type listPosition struct {
 	limit uint32
 }
 
-// A listStream describes a streaming list call whose messages of type R hold results of type T. open
-// starts the stream at a position, and read extracts the results and the new position from a message.
+// A listStream describes a streaming list call whose messages of type R hold results of type T.
 type listStream[R, T any] struct {
 	tenant      string
 	consistency Consistency
@@ -288,8 +266,12 @@ type listStream[R, T any] struct {
 	limit       int
 	page        *Page
 	isQuestion  bool // an edge answers it
-	open        func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[R], error)
-	read        func(message *R) ([]T, Page)
+	// open starts the stream at a position.
+	open func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[R], error)
+	// read returns the number of results in a message, and the position after them.
+	read func(message *R) (int, Page)
+	// result overwrites out with result i of a message. An error ends the list.
+	result func(message *R, i int, out *T) error
 }
 
 // list returns an iterator over the results of l.
@@ -304,10 +286,11 @@ func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq
 		probe := func(consistency Consistency) (string, error) {
 			silent := l
 			silent.page = &Page{}
-			silent.read = func(message *R) ([]T, Page) {
+			silent.result = func(*R, int, *T) error { return nil }
+			silent.read = func(message *R) (int, Page) {
 				// One result ends the list at its first message, even if that is empty.
 				_, page := l.read(message)
-				return make([]T, 1), page
+				return 1, page
 			}
 			_, err := silent.run(ctx, c, consistency, func(T, error) bool { return false })
 			return silent.page.Token, err
@@ -340,17 +323,22 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 	stream.OnError = func(*failover.Server, error, bool) { earlier = last }
 	stream.Handle = func(message *R) error {
 		started = true
-		results, page := l.read(message)
+		count, page := l.read(message)
 		last = page.after(earlier)
 		if l.page != nil {
 			*l.page = last
 		}
-		for _, result := range results {
+		var result, none T
+		for i := range count {
+			if err := l.result(message, i, &result); err != nil {
+				yield(none, err)
+				return failover.ErrStop
+			}
 			if !yield(result, nil) {
 				return failover.ErrStop
 			}
 		}
-		remaining -= len(results)
+		remaining -= count
 		position = listPosition{cursor: page.Cursor, limit: uint32(max(remaining, 0))}
 		reachedLimit := l.limit > 0 && remaining <= 0
 		if page.Cursor == "" || reachedLimit {

@@ -204,3 +204,21 @@ func TestListObjects_AddsUpWhatItsStreamsHaveOmitted(t *testing.T) {
 		}
 	})
 }
+
+func TestListObjects_FailsAtADecisionThatItDoesNotKnow(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
+		f := &fake{list: func(_ *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
+			return s.Send(&pb.ListObjectsResponse{Token: "t", Objects: []*pb.ListedObject{{Id: "a", Decision: 99}, {Id: "b", Decision: pb.Decision_DECISION_ALLOWED}}})
+		}}
+		c := dial(t, Config{Addrs: []string{f.serve(t)}})
+		for includeErrors, want := range map[bool][]string{false: {" false true"}, true: {"a true false", "b false false"}} {
+			var got []string
+			for o, err := range c.ListObjects(t.Context(), ListObjectsRequest{Subject: ann, IncludeErrors: includeErrors}) {
+				got = append(got, fmt.Sprint(o.ID, " ", o.Err != nil, err != nil))
+			}
+			if !cmp.Equal(got, want) {
+				t.Errorf("IncludeErrors %t: got %q, want %q", includeErrors, got, want)
+			}
+		}
+	})
+}

@@ -47,9 +47,9 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 		out = nil
 		response := reply.(*pb.ListPermissionsResponse)
 		for _, p := range response.GetPermissions() {
-			l := listedFrom(p.GetName(), p.GetDecision(), p.GetMissingContext(), p.GetError())
-			if l.Err != nil && !r.IncludeErrors {
-				return "", l.Err
+			var l Listed
+			if err := l.decode(p.GetName(), p.GetDecision(), p.GetMissingContext(), p.GetError(), r.IncludeErrors); err != nil {
+				return "", err
 			}
 			out = append(out, l)
 		}
