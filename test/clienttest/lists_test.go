@@ -253,7 +253,8 @@ func randomLists(t *testing.T, admin *client.Client, r *rand.Rand, tenant string
 	if len(write.Updates) == 0 {
 		return nil
 	}
-	base := listQuery{Tenant: tenant, Token: harness.Must(admin.Write(t.Context(), write)).Token, SubjectType: s.Definitions[0].Name, Context: random.Context(r, s)}
+	token := harness.Must(admin.Write(t.Context(), write)).Token
+	base := listQuery{Tenant: tenant, Token: token, SubjectType: s.Definitions[0].Name, Context: random.Context(r, s)}
 	var ids []string
 	for _, o := range random.Objects("") {
 		ids = append(ids, o.ID)
