@@ -413,12 +413,30 @@ func rehearseRollback(t *testing.T, old *realPeer) {
 		t.Fatalf("got %d tuples after a failed rollback, want the previous %d", len(got), len(want))
 	}
 
-	// The new schema does not allow the bans that the old server still has.
-	tenant := "default"
-	if r.isOpenFGA() {
-		tenant = filepath.Base(store)
+	tenant := filepath.Base(store)
+	if !r.isOpenFGA() {
+		tenant = "default"
+		// SpiceDB needs a deletion before it accepts this schema, which must spare the ban that it then rejects.
+		r.change(r.pemba, store, "DELETE", rehearsalTuple{"viewer", 2, 0})
+		r.writeSchema(r.pemba, store, "user | user with small", "user")
+		r.wantExit(r.rollBack("--apply"), 1, "2 to delete, 1 to write, and the schema")
+		if got := r.tuples(old, store); len(got) != len(want)-1 {
+			t.Fatalf("got %d tuples after a failed rollback, want %d", len(got), len(want)-1)
+		}
 	}
+
 	expectCommand(t, target, cli.ExitOK, "", "tuple", "delete", "--filter", "doc#banned", "--all", "--tenant", tenant)
+	if !r.isOpenFGA() {
+		// SpiceDB never accepts a caveat that has lost a parameter, so it must keep the bans that go with its schema.
+		want = r.tuples(old, store)
+		r.writeSchema(r.pemba, store, "banned", "barred", "n int, most int) { n < most", "n int) { n < 0")
+		r.wantExit(r.rollBack("--apply"), 1, "cannot remove parameter")
+		if got := r.tuples(old, store); !slices.Equal(got, want) {
+			t.Fatalf("got %d tuples after a rejected schema, want the previous %d", len(got), len(want))
+		}
+	}
+
+	// The new schema does not allow the bans that the old server still has.
 	r.writeSchema(r.pemba, store, "banned", "barred")
 	r.wantExit(r.rollBack("--apply"), 0, "0 to write, and the")
 	r.wantExit(r.rollBack(), 0, "equals pemba")

@@ -65,14 +65,35 @@ async function write(operation, relationships) {
   if (updates.length > 0) await send();
 }
 
-/** Writes a schema, and reports whether SpiceDB has accepted it. It rejects one that does not allow all stored tuples. */
-async function trySchema(schema) {
+const { TOUCH, DELETE } = v1.RelationshipUpdate_Operation;
+
+/** Returns the part of a tuple that a schema must allow. */
+const typeOf = ({ resource, relation, subject: { object, optionalRelation }, optionalCaveat, optionalExpiresAt }) =>
+  [resource.objectType, relation, object.objectType, object.objectId === "*", optionalRelation, optionalCaveat?.caveatName, !optionalExpiresAt].join();
+
+/**
+ * Writes a schema. SpiceDB rejects one that does not allow all stored tuples, so tuples of types that pemba lacks may have to go first.
+ * They are then also removed from stored. If SpiceDB still rejects the schema, they are restored, because they may be bans.
+ */
+async function writeSchema(schema, wanted, stored) {
   const [INVALID_ARGUMENT, FAILED_PRECONDITION] = [3, 9];
   try {
-    await old.promises.writeSchema({ schema });
-    return true;
+    return await old.promises.writeSchema({ schema });
   } catch (error) {
-    if (error.code === INVALID_ARGUMENT || error.code === FAILED_PRECONDITION) return false;
+    if (error.code !== INVALID_ARGUMENT && error.code !== FAILED_PRECONDITION) throw error;
+  }
+  const types = new Set([...wanted.values()].map((tuple) => typeOf(tuple.relationship)));
+  const obsolete = [];
+  for (const [key, { relationship }] of stored) {
+    if (types.has(typeOf(relationship))) continue;
+    obsolete.push(relationship);
+    stored.delete(key);
+  }
+  try {
+    await write(DELETE, obsolete);
+    await old.promises.writeSchema({ schema });
+  } catch (error) {
+    await write(TOUCH, obsolete).catch(() => console.error(`${obsolete.length} tuples may be missing until a rerun succeeds`));
     throw error;
   }
 }
@@ -89,16 +110,10 @@ async function rollBack() {
     process.exitCode = 1;
     return;
   }
-  // Deletions come last unless the new schema needs them, so that a failed write does not leave SpiceDB without its bans.
-  const { TOUCH, DELETE } = v1.RelationshipUpdate_Operation;
-  if (diffs.length === 0 || (await trySchema(schema))) {
-    await write(TOUCH, writes);
-    await write(DELETE, select(stored, (key) => !wanted.has(key)));
-  } else {
-    await write(DELETE, deletes);
-    await old.promises.writeSchema({ schema });
-    await write(TOUCH, writes);
-  }
+  if (diffs.length > 0) await writeSchema(schema, wanted, stored);
+  // Deletions come last, so that a failed write does not leave SpiceDB without its bans.
+  await write(TOUCH, writes);
+  await write(DELETE, select(stored, (key) => !wanted.has(key)));
 }
 
 // A tenant has a run ID while only the migration has written to it. Applications may then still be using SpiceDB.
