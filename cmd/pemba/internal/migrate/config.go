@@ -143,6 +143,6 @@ func (e *ConflictError) Error() string {
 		Written:      "was written to by another client, so migrating to it again could undo revocations",
 		Deleted:      "was deleted in pemba after it had been copied, so copying it again could undo revocations",
 		TakenOver:    "was taken over by another run of this command",
-		AfterCutover: "was left alone, because another client has changed one of these stores in pemba, so migrating could undo revocations",
+		AfterCutover: "was left alone, because another client or run has changed one of these stores in pemba, so migrating could undo revocations",
 	}[e.Conflict])
 }
