@@ -220,7 +220,8 @@ func adviseShrinking(voters []string) string {
 		demotions += "  pemba cluster demote " + id + "\n"
 		removals += "  pemba cluster remove " + id + "\n"
 	}
-	return "\nTo shrink the cluster, run:\n\n" + demotions + "  # Rerun your helm command, and wait until these nodes have stopped.\n" + removals
+	return "\nTo shrink the cluster, run:\n\n" + demotions +
+		"  # Rerun your helm command. Then delete the PVC of each pod that has stopped, and remove its node.\n" + removals
 }
 
 // adviseWithoutNodes says what to do if none of the pods is ready.
