@@ -76,7 +76,7 @@ func (c *Client) DeleteMatching(ctx context.Context, r DeleteRequest) (Deletion,
 		case err != nil || d.result.Complete || r.Limit > 0:
 			return d.result, err
 		case d.result.Deleted == d.deletedBefore:
-			return d.result, deletionEndedEarly()
+			return d.result, unknownDeletion(deletionEndedEarly())
 		}
 	}
 }
@@ -95,7 +95,7 @@ type deleter struct {
 func (d *deleter) run(ctx context.Context) error {
 	r := d.request
 	d.deletedBefore = d.result.Deleted
-	stream := &failover.Stream[pb.DeleteMatchingResponse]{IdleTimeout: cmp.Or(r.IdleTimeout, watchIdleTimeout), Handle: d.handle}
+	stream := &failover.Stream[pb.DeleteMatchingResponse]{IdleTimeout: cmp.Or(r.IdleTimeout, watchIdleTimeout), Handle: d.handle, IsChange: true}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteMatchingResponse], error) {
 		request := &pb.DeleteMatchingRequest{Tenant: r.Tenant, Filter: filterMessage(r.Filter), Limit: r.Limit, All: r.All}
 		return pb.NewTupleServiceClient(conn).DeleteMatching(ctx, request)
@@ -103,10 +103,9 @@ func (d *deleter) run(ctx context.Context) error {
 	return runDeletion(ctx, d.client, r.Tenant, stream)
 }
 
-// runDeletion receives the messages of a stream that deletes tuples. It tries another server only if the previous one has
-// certainly not begun the deletion. The error is an *Error.
+// runDeletion receives the messages of a deletion or its dry run. If stream.IsChange is set, it tries another server only if
+// the previous one has certainly not begun the deletion. The error is an *Error.
 func runDeletion[R any](ctx context.Context, c *Client, tenant string, stream *failover.Stream[R]) error {
-	stream.IsChange = true
 	call := c.pool.NewCall(c.firstServer(), c.policy(failover.Policy{Timeout: stream.IdleTimeout}))
 	s, err := stream.Run(c.headers.forTenant(ctx, tenant), &call)
 	err = c.callError(ctx, s, err)
@@ -121,7 +120,7 @@ func unknownDeletion(err error) *Error {
 }
 
 func deletionEndedEarly() *Error {
-	return unknownDeletion(&Error{Code: codes.Internal, Message: "the server ended the deletion before it was complete"})
+	return &Error{Code: codes.Internal, Message: "the server ended the deletion before it was complete"}
 }
 
 func (d *deleter) handle(m *pb.DeleteMatchingResponse) error {

@@ -58,8 +58,10 @@ type KeptTuple struct {
 func (c *Client) DeleteObject(ctx context.Context, r DeleteObjectRequest) (Removal, error) {
 	request := &pb.DeleteObjectRequest{Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), AllowAccessGain: r.AllowAccessGain, DryRun: r.DryRun}
 	var result Removal
-	stream := &failover.Stream[pb.DeleteObjectResponse]{IdleTimeout: cmp.Or(r.Timeout, removalTimeout)}
+	stream := &failover.Stream[pb.DeleteObjectResponse]{IdleTimeout: cmp.Or(r.Timeout, removalTimeout), IsChange: !r.DryRun, IsReadOnly: r.DryRun}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteObjectResponse], error) {
+		// A dry run starts from the beginning after a failure.
+		result = Removal{}
 		return pb.NewTupleServiceClient(conn).DeleteObject(ctx, request)
 	}
 	stream.Handle = func(part *pb.DeleteObjectResponse) error {
@@ -75,8 +77,11 @@ func (c *Client) DeleteObject(ctx context.Context, r DeleteObjectRequest) (Remov
 	if err := runDeletion(ctx, c, request.Tenant, stream); err != nil {
 		return Removal{}, err
 	}
-	if result.Token == "" {
+	switch {
+	case result.Token == "" && r.DryRun:
 		return Removal{}, deletionEndedEarly()
+	case result.Token == "":
+		return Removal{}, unknownDeletion(deletionEndedEarly())
 	}
 	c.recordWrite(request.Tenant, result.Token)
 	return result, nil

@@ -181,7 +181,10 @@ var scenarios = []scenario{
 		before := s.change(client.Touch, "document:plan#viewer@user:ben")
 		s.store(tuples...)
 		s.change(client.Delete, "document:plan#viewer@user:ben")
-		for command, want := range map[string]string{"objects ann": strings.Join(ids, " "), "watch " + before + " 2": "+4000 -0, +0 -1"} {
+		for command, want := range map[string]string{
+			"objects ann": strings.Join(ids, " "), "watch " + before + " 2": "+4000 -0, +0 -1",
+			"remove user ann dry": "deleted=" + strings.Join(ids, ",") + " kept= TOKEN",
+		} {
 			wasCut := s.proxy.CutAfter(200_000)
 			s.want(command, want)
 			if !wasCut() {
@@ -300,6 +303,7 @@ var httpScenarios = []scenario{
 			{200, "", "purge plan", "error UNKNOWN_OUTCOME"},
 			{200, `{"result": {"deleted": [], "kept": [], "token": ""}}` + "\n", "remove document plan safe", "error UNKNOWN_OUTCOME"},
 			{200, "", "remove user eve safe", "error UNKNOWN_OUTCOME"},
+			{200, "", "remove user eve dry", "error"},
 			{200, "{}\n", "purge plan", "error UNKNOWN_OUTCOME"},
 		} {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

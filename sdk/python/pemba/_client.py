@@ -407,13 +407,22 @@ class AsyncClient:
         if getattr(object, "relation", ""):
             raise TypeError("delete_object takes an object, not a userset; use delete_matching to delete only the tuples of a userset")
         request = {"object": codec.encode_object(object), "allowAccessGain": allow_access_gain, "dryRun": dry_run}
-        call = self._call("TupleService/DeleteObject", tenant, headers, reason=reason, timeout=self._timeout or _REVIEW_TIMEOUT, repeat="once")
+        repeat: Repeat = "until_timeout" if dry_run else "once"
+        call = self._call("TupleService/DeleteObject", tenant, headers, reason=reason, timeout=self._timeout or _REVIEW_TIMEOUT, repeat=repeat)
+        parts: list[Any] = []
+
+        def start() -> dict[str, Any]:
+            # A dry run starts from the beginning after a failure.
+            parts.clear()
+            return request | {"tenant": call.tenant}
+
         try:
-            parts: list[Any] = [part async for part in self._transport.stream(call, lambda: request | {"tenant": call.tenant})]
+            async for part in self._transport.stream(call, start, resumes=dry_run):
+                parts.append(part)
             if not parts or not parts[-1].get("token"):
                 raise ended_early()
         except PembaError as error:
-            if call.may_have_applied:
+            if call.may_have_applied and not dry_run:
                 raise unknown_outcome(error, "retry the deletion to delete the rest") from error
             raise
         self._record(call, parts[-1]["token"])

@@ -397,16 +397,21 @@ export class Client {
   ): Promise<Removal> {
     const request = { object: model.encodeObject(object), allowAccessGain, dryRun };
     const timeoutMs = options.timeoutMs ?? this.#timeoutMs ?? REVIEW_TIMEOUT_MS;
-    const call: Call = { ...this.#call("TupleService/DeleteObject", { ...options, timeoutMs }, reason), repeat: "once" };
+    const call: Call = { ...this.#call("TupleService/DeleteObject", { ...options, timeoutMs }, reason), repeat: dryRun ? undefined : "once" };
     try {
-      const parts: wire.DeleteObjectResponse[] = [];
-      for await (const part of this.#transport.stream<wire.DeleteObjectResponse>(call, { ...request, tenant: call.tenant })) parts.push(part);
+      let parts: wire.DeleteObjectResponse[] = [];
+      // A dry run starts from the beginning after a failure.
+      const start = () => {
+        parts = [];
+        return { ...request, tenant: call.tenant };
+      };
+      for await (const part of this.#transport.stream<wire.DeleteObjectResponse>(call, dryRun ? start : start())) parts.push(part);
       const token = parts.at(-1)?.token;
       if (!token) throw endedEarly();
       this.#tokens?.record(call.tenant, token);
       return decodeRemoval(parts, token);
     } catch (error) {
-      throw error instanceof PembaError && call.mayHaveApplied ? unknownOutcome(error, "retry the deletion to delete the rest") : error;
+      throw error instanceof PembaError && !dryRun && call.mayHaveApplied ? unknownOutcome(error, "retry the deletion to delete the rest") : error;
     }
   }
 
