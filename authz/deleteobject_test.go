@@ -297,6 +297,30 @@ func TestDeleteObject_FailsIfAGrantIsWrittenDuringTheCall(t *testing.T) {
 	}
 }
 
+func TestDeleteObject_LeasesItsMemory(t *testing.T) {
+	w := newWorld(t)
+	for i := range 4 {
+		w.touch(fmt.Sprintf("doc:%d#viewer@user:mia", i))
+	}
+	memory := &w.scheduler.Memory
+	request := DeleteObjectRequest{Object: mia.Object(), DryRun: true}
+	var held int64
+	err := w.open().DeleteObject(t.Context(), ann, request, func(*Removal) error {
+		held = memory.Used()
+		return nil
+	})
+	if err != nil || held < 4*removedTupleBytes || memory.Used() != 0 {
+		t.Errorf("got %v, and %d bytes held during the call and %d after it, want a lease only during the call", err, held, memory.Used())
+	}
+
+	memory.Size = held / 2
+	request.DryRun = false
+	err = w.open().DeleteObject(t.Context(), ann, request, nil)
+	if reasonOf(t, err) != "TOO_LARGE" || !strings.Contains(err.Error(), "by filter") || len(w.all()) != 4 || memory.Used() != 0 {
+		t.Errorf("got %v with %v left, want TOO_LARGE with the advice to delete by filter, and nothing deleted", err, w.all())
+	}
+}
+
 // schemaWithBans returns a random schema in which many exclusions depend on other objects. With random.Schema alone,
 // a deletion hardly ever lifts a ban.
 func schemaWithBans(r *rand.Rand) *schema.Schema {

@@ -20,6 +20,8 @@ const (
 	maxRemovedTuples = 250_000
 	// removedTupleBytes estimates the memory for one tuple of a plan, without its IDs and context.
 	removedTupleBytes = 1024
+
+	largeRemovalFix = "first delete the objects that belong to it, and delete its largest relations that only grant access by filter"
 )
 
 // A Removal is the deletion of one object, its target. It is valid only during the call that it is passed to.
@@ -121,13 +123,18 @@ func (r *Removal) scan(ctx context.Context, v store.View) ([]tuple.Tuple, map[tu
 			r.leased += int64(removedTupleBytes + 2*t.Size())
 			stopErr = cmp.Or(r.lease.Raise(r.leased), pause())
 			if len(tuples) > maxRemovedTuples {
-				stopErr = &Error{Reason: apierr.TooMany, Message: fmt.Sprintf("%s has more than %d tuples", truncate(r.target.String()), maxRemovedTuples),
-					Fix: "first delete the objects that belong to it, and delete its largest relations that only grant access by filter"}
+				stopErr = &Error{Reason: apierr.TooMany, Fix: largeRemovalFix,
+					Message: fmt.Sprintf("%s has more than %d tuples", truncate(r.target.String()), maxRemovedTuples)}
 			}
 			return stopErr == nil
 		})
 		if err := cmp.Or(err, stopErr); err != nil {
-			return nil, nil, contextError(err)
+			e := contextError(err)
+			if e.Reason == apierr.TooLarge {
+				// The general advice, to narrow the query, does not apply to a deletion.
+				e.Fix = largeRemovalFix + ", or start the nodes with a higher --memory-limit"
+			}
+			return nil, nil, e
 		}
 	}
 	return tuples, uses, r.addSchemaUses(ctx, examples, uses)

@@ -82,7 +82,7 @@ var limitSections = []struct {
 			"the field `max_nodes`", NodesLimit},
 		{"subjects in a review by subject (incomplete beyond this)", "{authz.defaultReviewSubjects}, on request up to {authz.maxReviewSubjects}", fixed, ""},
 		{"review size and duration (incomplete beyond this)", "{authz.maxReviewRows} rows and {authz.maxReviewTime}", fixed, ""},
-		{"tuples of a user or another object that is deleted", "{authz.maxRemovedTuples}", fixed, TooMany},
+		{"tuples of a user or another object that is deleted", "{authz.maxRemovedTuples}, if they fit into the memory per query at about 1 KiB each", fixed, TooMany},
 		{"search for the permissions that lose their last holder (incomplete beyond this)", "{authz.maxOrphanTime}", fixed, ""},
 		{"values in a row filter", "{authz.defaultFilterValues}", "the request's `limit`", FilterTooLarge},
 		{"the `limit` of a row filter", "{authz.maxFilterValues}", fixed, InvalidField},
