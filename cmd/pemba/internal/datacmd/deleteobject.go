@@ -34,6 +34,9 @@ func (d *objectDeletion) run(ctx context.Context, s *cli.Servers, dryRun bool) e
 		return s.WrapWriteError(err, "the outcome is unknown; rerun the command to delete what is left")
 	}
 	if len(result.Deleted)+len(result.Kept) == 0 {
+		if looksLikePattern(tuple.Filter{ID: object.ID}) {
+			return patternError("--object", d.objectText)
+		}
 		cli.Warnf(d.env.Err, "%s appears in no tuple; unless it has been deleted before, check the ID and the tenant", object)
 	}
 	if d.env.JSON {
