@@ -51,7 +51,7 @@ type FilterSizeError struct {
 	Limit  int
 	// Fallback says why the columns could not be used, unless the reason was their size.
 	Fallback string
-	// WithinColumns lists the columns that FilterOptions.Within accepts.
+	// WithinColumns lists the columns in which FilterOptions.Within can shrink the filter.
 	WithinColumns []string
 	// hasTooManyIDs is set if the rows with own grants and bans exceed the limit by themselves.
 	hasTooManyIDs bool
@@ -92,7 +92,7 @@ func (g *Graph) RowFilter(ctx context.Context, v store.View, q *ObjectsQuestion,
 	cost := Cost{Steps: a.Steps, Reads: a.Reads}
 	if tooLarge, ok := errors.AsType[*FilterSizeError](err); ok {
 		// The size is the cause even if the search for a smaller filter has then reached another limit.
-		tooLarge.WithinColumns, aborted = g.withinColumns(&columns), nil
+		tooLarge.WithinColumns, aborted = g.withinColumns(&columns, tooLarge.Column), nil
 	}
 	if err := cmp.Or(aborted, err); err != nil {
 		return RowFilter{}, cost, fmt.Errorf("build row filter: %w", err)

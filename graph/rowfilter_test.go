@@ -177,6 +177,37 @@ func TestRowFilter_DropsRedundantColumns(t *testing.T) {
 	}
 }
 
+func TestRowFilter_OffersColumnsThatCanShrinkIt(t *testing.T) {
+	w := newWorld(t, `
+		definition user {}
+		definition project { relation member: user }
+		definition folder { relation viewer: user }
+		definition doc {
+			relation project: project
+			relation folder: folder
+			relation viewer: user
+			permission view = (viewer + folder->viewer) & project->member
+		}`, "project:p#member@user:ann\nproject:p#member@user:ben"+
+		numberedLines(20, "\ndoc:$#project@project:p\ndoc:$#folder@folder:f$\nfolder:f$#viewer@user:ann\ndoc:$#viewer@user:ben"))
+	const project, folder = "project@project", "folder@folder"
+	for _, c := range []struct {
+		user   string
+		within *ColumnValues
+		want   []string
+	}{
+		{"ann", nil, []string{folder}},
+		{"ben", nil, []string{project, folder}},
+		{"ben", &ColumnValues{Column: project, IDs: []string{"p"}}, []string{folder}},
+	} {
+		_, _, err := w.rowFilter("doc:x#view@user:"+c.user, FilterOptions{
+			Columns: []string{project, folder}, Single: store.NewSingleRelations([]string{"doc#folder", "doc#project"}), Within: c.within, Limit: 10,
+		})
+		if tooLarge, ok := errors.AsType[*FilterSizeError](err); !ok || !slices.Equal(tooLarge.WithinColumns, c.want) {
+			t.Errorf("%s within %v: got %#v, want a size error that offers %v", c.user, c.within, tooLarge, c.want)
+		}
+	}
+}
+
 func TestRowFilter_FailsOnlyIfARowCannotBeDecided(t *testing.T) {
 	const question = `doc:x#view@user:ann {"n": 0}`
 	const tuples = "folder:good#viewer@user:ann\ndoc:a#folder@folder:good\n"

@@ -93,12 +93,17 @@ func (g *Graph) resolveWithin(typ int32, t *filterColumns, within *ColumnValues)
 	return leafPredicate(PredicateIn, c.name, sortedSet(slices.Clone(within.IDs))), nil
 }
 
-// withinColumns returns the names of the columns that resolveWithin accepts.
-func (g *Graph) withinColumns(t *filterColumns) (names []string) {
+// withinColumns returns the names of the columns that resolveWithin accepts, and that can be restricted further. It prefers
+// the filter's largest column, because restricting another one may remove none of its values.
+func (g *Graph) withinColumns(t *filterColumns, largest string) (names []string) {
 	for _, c := range t.columns {
-		if g.shapes[c.shape].form == plain && slices.Contains(t.single, relationOfColumn(c.name)) {
+		hasOneValue := c.name == t.within.Column && len(t.within.IDs) == 1
+		if g.shapes[c.shape].form == plain && slices.Contains(t.single, relationOfColumn(c.name)) && !hasOneValue {
 			names = append(names, c.name)
 		}
+	}
+	if slices.Contains(names, largest) {
+		return []string{largest}
 	}
 	return names
 }
