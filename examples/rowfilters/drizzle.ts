@@ -22,19 +22,18 @@ export const columns: Columns = {
   "private@user:*": { sql: "documents.private", type: "boolean" },
 };
 
+// A text column's collation may ignore case, but a database's default collation never does.
+const arrayTypes = { text: 'text[] COLLATE "default"', integer: "bigint[]", int32: "integer[]", uuid: "uuid[]" };
+
 /** Translates a row filter for any table. "fields" has the Drizzle column for each key of "columns". */
 export function translate(filter: RowFilter, columns: Columns, fields: Record<string, Column>): SQL {
+  if (Object.values(columns).some((column) => column.template)) {
+    throw new TypeError("translate cannot apply a column's template; remove it, and add its condition to the function test");
+  }
   const test = (name: string, ids: string[]) => {
-    switch (columns[name].type) {
-      case "boolean":
-        return sql`${fields[name]} IS TRUE`;
-      case "text":
-        // The column's collation may ignore case, but a database's default collation never does.
-        return sql`${fields[name]} = ANY (CAST(${sql.param(ids)} AS text[]) COLLATE "default")`;
-      default:
-        // Unlike inArray, this needs only one parameter.
-        return sql`${fields[name]} = ANY (${sql.param(ids)})`;
-    }
+    const { type } = columns[name];
+    // Unlike inArray, ANY needs only one parameter.
+    return type === "boolean" ? sql`${fields[name]} IS TRUE` : sql`${fields[name]} = ANY (${sql.param(ids)}::${sql.raw(arrayTypes[type])})`;
   };
   return filter.fold<SQL>({
     in: test,

@@ -37,6 +37,8 @@ class Bytewise(models.Transform):
 
 def translate(row_filter, columns, fields):
     """Translates a row filter for any model. fields has the field name for each key of columns. For a foreign key, use "folder__pk"."""
+    if any(column.template != "{}" for column in columns.values()):
+        raise ValueError("translate cannot apply a column's template; remove it, and add its condition to the function test")
 
     def test(name, ids):
         field, type = fields[name], columns[name].type

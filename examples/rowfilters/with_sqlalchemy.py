@@ -39,6 +39,8 @@ def compile_bytewise(element, compiler, **options):
 
 def translate(row_filter, columns, fields):
     """Translates a row filter for any model. fields has the model's attribute for each key of columns."""
+    if any(column.template != "{}" for column in columns.values()):
+        raise ValueError("translate cannot apply a column's template; remove it, and add its condition to the function test")
 
     def test(name, ids):
         field, type = fields[name], columns[name].type

@@ -300,10 +300,17 @@ func testTranslations(t *testing.T, c *client.Client, url string, d database, w 
 	for _, name := range []string{"id", "folder@folder", "shelf@shelf", "label@label", "private@user:*"} {
 		columns[name] = allColumns[name]
 	}
+	// A 32-bit column may also be mapped as a 64-bit one. Only PostgreSQL's table has a UUID type.
+	others := maps.Clone(columns)
+	others["shelf@shelf"] = client.Column{Type: client.IntegerColumn}
+	if d.Dialect == client.PostgreSQL {
+		others["organization@organization"] = allColumns["organization@organization"]
+	}
 	var questions []question
 	var want [][]string
 	for _, user := range append([]string{"many"}, w.users...) {
-		questions, want = append(questions, question{User: user, Columns: columns}), append(want, allowed(t, c, user, w.documents))
+		ids := allowed(t, c, user, w.documents)
+		questions, want = append(questions, question{User: user, Columns: columns}, question{User: user, Columns: others}), append(want, ids, ids)
 	}
 	arguments := fields{"url": url, "database": d, "questions": questions}
 	got := map[string][][]string{

@@ -77,9 +77,14 @@ const commands = {
     await db.$client.end();
   },
   async *drizzleSelect({ database, questions }) {
-    const { bigint, boolean, connect, integer, pgTable, text, translate } = await importDrizzle();
+    const { bigint, boolean, connect, integer, pgTable, text, translate, uuid } = await importDrizzle();
     const db = connect(database.URL);
-    const table = pgTable("documents", { id: bigint({ mode: "bigint" }), folder: bigint({ mode: "bigint" }), shelf: integer(), label: text(), private: boolean() });
+    const table = pgTable("documents", {
+      id: bigint({ mode: "bigint" }), folder: bigint({ mode: "bigint" }), shelf: integer(), label: text(), private: boolean(), organization: uuid(),
+    });
+    const withTemplate = { id: { type: "integer", template: "kind = 'space' AND {}" } };
+    const filter = await client.rowFilter(queryOf("nobody"), { columns: withTemplate });
+    assert.throws(() => translate(filter, withTemplate, table), /template/);
     for (const { User, Columns } of questions) {
       const columns = columnsOf(Columns);
       const fields = Object.fromEntries(Object.keys(columns).map((name) => [name, table[name.split("@")[0]]]));

@@ -1,6 +1,7 @@
 """Runs the function that the argument names. It reads the function's arguments as JSON, and prints its result as JSON."""
 import json
 import sys
+from unittest import TestCase
 from urllib.parse import urlsplit
 
 import pemba
@@ -86,8 +87,6 @@ def render(url, dialect, questions):
 
 
 def mistakes(url, mappings):
-    from unittest import TestCase
-
     def rejects(function, *args, **kwargs):
         TestCase().assertRaises((TypeError, ValueError), function, *args, **kwargs)
 
@@ -125,7 +124,12 @@ def link_queries(url, users, queries):
 
 
 # The fields of the models for the table of render_test.go.
-FIELDS = {"id": "id", "folder@folder": "folder", "shelf@shelf": "shelf", "label@label": "label", "private@user:*": "private"}
+FIELDS = {"id": "id", "folder@folder": "folder", "shelf@shelf": "shelf", "label@label": "label", "private@user:*": "private", "organization@organization": "organization"}
+
+
+def require_no_templates(translate, row_filter):
+    with TestCase().assertRaisesRegex(ValueError, "template"):
+        translate(row_filter, {"id": pemba.Column("id", "integer", "kind = 'space' AND {}")}, FIELDS)
 
 
 def start_django(database):
@@ -191,12 +195,14 @@ def django_select(url, database, questions):
         shelf = models.IntegerField(null=True)
         label = models.CharField(max_length=50, null=True)
         private = models.BooleanField(null=True)
+        organization = models.UUIDField(null=True)
 
         class Meta:
             app_label = "documents"
             db_table = "documents"
 
     client = client_of(url)
+    require_no_templates(translate, filter_of(client, questions[-1]))
     for question in questions:
         where = translate(filter_of(client, question), columns_of(question["Columns"]), FIELDS)
         yield sorted(str(row.id) for row in Row.objects.filter(where))
@@ -204,11 +210,13 @@ def django_select(url, database, questions):
 
 def sqlalchemy_select(url, database, questions):
     import sqlalchemy as sa
+    from sqlalchemy.dialects.postgresql import UUID
     from with_sqlalchemy import translate
 
-    types = {"id": sa.BigInteger, "folder": sa.BigInteger, "shelf": sa.Integer, "label": sa.String, "private": sa.Boolean}
+    types = {"id": sa.BigInteger, "folder": sa.BigInteger, "shelf": sa.Integer, "label": sa.String, "private": sa.Boolean, "organization": UUID(as_uuid=True)}
     table = sa.Table("documents", sa.MetaData(), *(sa.Column(name, type) for name, type in types.items()))
     client, connection = client_of(url), sa.create_engine(database["URL"]).connect()
+    require_no_templates(translate, filter_of(client, questions[-1]))
     for question in questions:
         where = translate(filter_of(client, question), columns_of(question["Columns"]), {name: table.c[field] for name, field in FIELDS.items()})
         yield sorted(str(id) for id in connection.scalars(sa.select(table.c.id).where(where)))
