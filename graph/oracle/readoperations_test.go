@@ -10,9 +10,9 @@ import (
 	"github.com/pemba-authz/pemba/graph/oracle"
 	"github.com/pemba-authz/pemba/graph/reason"
 	"github.com/pemba-authz/pemba/graph/review"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/test/oracletest"
 	"github.com/pemba-authz/pemba/test/random"
-	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
