@@ -87,6 +87,8 @@ type fake struct {
 	delete func(grpc.ServerStreamingServer[pb.DeleteMatchingResponse]) error
 	load   func(grpc.BidiStreamingServer[pb.ImportRequest, pb.ImportResponse]) error
 	health healthpb.HealthServer
+	// subjects is the only message of ListSubjects.
+	subjects *pb.ListSubjectsResponse
 }
 
 func (f *fake) Import(s grpc.BidiStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
@@ -110,6 +112,10 @@ func (f *fake) Write(ctx context.Context, r *pb.WriteRequest) (*pb.WriteResponse
 
 func (f *fake) ListObjects(r *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 	return f.list(r, s)
+}
+
+func (f *fake) ListSubjects(_ *pb.ListSubjectsRequest, s grpc.ServerStreamingServer[pb.ListSubjectsResponse]) error {
+	return s.Send(f.subjects)
 }
 
 func (f *fake) Watch(r *pb.WatchRequest, s grpc.ServerStreamingServer[pb.WatchResponse]) error {

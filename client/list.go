@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"math"
 	"slices"
 	"time"
 
@@ -150,13 +151,15 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 	return list(ctx, c, listStream[pb.ListSubjectsResponse, Listed]{
 		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page, isQuestion: true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
+			// One message has all exceptions to the wildcard, and no request can make it smaller.
+			anySize := grpc.MaxCallRecvMsgSize(math.MaxInt32)
 			return pb.NewPermissionServiceClient(conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
 				Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), Permission: r.Permission,
 				SubjectType: r.SubjectType, SubjectRelation: r.SubjectRelation, IdPrefix: r.IDPrefix,
 				ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.Contextual),
 				IncludeConditional: r.IncludeConditional, IncludeErrors: r.IncludeErrors,
 				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
-			})
+			}, anySize)
 		},
 		read: func(m *pb.ListSubjectsResponse) (int, Page) { return len(m.GetSubjects()), pageFrom(m, m.GetCursor()) },
 		result: func(m *pb.ListSubjectsResponse, i int, out *Listed) error {

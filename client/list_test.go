@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -219,6 +221,25 @@ func TestListObjects_FailsAtADecisionThatItDoesNotKnow(t *testing.T) {
 			if !cmp.Equal(got, want) {
 				t.Errorf("IncludeErrors %t: got %q, want %q", includeErrors, got, want)
 			}
+		}
+	})
+}
+
+func TestListSubjects_AcceptsAnyNumberOfExceptions(t *testing.T) {
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
+		// These IDs exceed the size limit of other responses.
+		excluded := slices.Repeat([]string{strings.Repeat("x", 1<<10)}, 17<<10)
+		wildcard := &pb.ListedSubject{Id: tuple.Wildcard, Decision: pb.Decision_DECISION_ALLOWED, ExcludedIds: excluded}
+		f := &fake{subjects: &pb.ListSubjectsResponse{Token: "t", Subjects: []*pb.ListedSubject{wildcard}}}
+		got := 0
+		for s, err := range dial(t, Config{Addrs: []string{f.serve(t)}}).ListSubjects(t.Context(), ListSubjectsRequest{}) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			got += len(s.ExcludedIDs)
+		}
+		if got != len(excluded) {
+			t.Errorf("got %d exceptions, want %d", got, len(excluded))
 		}
 	})
 }

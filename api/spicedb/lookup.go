@@ -95,7 +95,7 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 			const framingBytes = 6
 			excludedBytes += proto.Size(subject) + len(r.ID) + framingBytes
 			if excludedBytes > maxMessageBytes {
-				return responseTooLarge("the subjects that are excluded from the wildcard", `use "pemba list subjects", which accepts more of them`)
+				return responseTooLarge("the subjects that are excluded from the wildcard", `use "pemba list subjects", which has no such limit`)
 			}
 			// A subject that only exclusions mention is not a result of its own.
 			if r.IsNegated {
