@@ -74,7 +74,7 @@ type Listed struct {
 	// only if SubjectsQuestion.Exceptions is.
 	IsException bool
 	// IsNegated means that tuples name the subject only on the right side of exclusions. It is set only
-	// if SubjectsQuestion.Exceptions is.
+	// if SubjectsQuestion.Exceptions is, and "*" is listed.
 	IsNegated bool
 	// Missing lists the caveat parameters that a Conditional decision depends on, sorted by name.
 	Missing []string

@@ -86,8 +86,8 @@ type subjectList struct {
 	wildcard bool
 	// wildcardListed is set if "*" is one of the results.
 	wildcardListed bool
-	// exceptions is set if the question asks for exceptions. runSubjects clears it before the first check
-	// if the permission involves no exclusion.
+	// exceptions is set if the question asks for exceptions. runSubjects clears it if "*" is not listed,
+	// or if the permission involves no exclusion.
 	exceptions bool
 	// attachesExceptions is SubjectsQuestion.AttachExceptions.
 	attachesExceptions bool
@@ -143,10 +143,10 @@ func (l *subjectList) runSubjects() {
 		// All subjects were certain, and have been listed.
 		return
 	}
-	l.exceptions = l.exceptions && l.g.canExclude(l.r.Program)
 	// Create this walk now, because decideNamed replaces the placeholder in l.r.
 	l.walkFor(&l.unnamed)
 	l.decideUnnamed()
+	l.exceptions = l.exceptions && l.wildcardListed && l.g.canExclude(l.r.Program)
 	l.runTasks(possible)
 	l.runTasks(negated)
 }
