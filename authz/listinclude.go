@@ -67,6 +67,6 @@ func resultError(ctx context.Context, id string, err error) *Error {
 	if e.Fix != "" {
 		e.Fix += "; "
 	}
-	e.Fix += "to get the other results, ask the list to include errors"
+	e.Fix += "to get the other results, set include_errors (--include-errors in the CLI)"
 	return &e
 }
