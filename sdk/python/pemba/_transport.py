@@ -230,9 +230,11 @@ class Transport:
 
 async def _read_lines(response: Response, rest: bytes) -> tuple[list[Any], bytes]:
     """Returns the next lines of a stream as JSON values, and the incomplete line after them. The list is empty only at the end."""
-    lines: list[bytes] = []
-    while not lines and (chunk := await response.read()):
-        *lines, rest = (rest + chunk).split(b"\n")
+    # The chunks are joined only once, because the line of a wildcard with its exceptions can have many megabytes.
+    chunks = [rest]
+    while b"\n" not in chunks[-1] and (chunk := await response.read()):
+        chunks.append(chunk)
+    *lines, rest = b"".join(chunks).split(b"\n")
     return [json.loads(line) for line in lines], rest
 
 

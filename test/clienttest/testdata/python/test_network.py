@@ -199,6 +199,16 @@ def test_a_stream_delivers_what_has_arrived(kind, serve):
     assert take(connect(kind, serve(hang)[0]).list_objects(vaults_of("ann")), 1) == ["v0"]
 
 
+def test_a_long_line_takes_linear_time(kind, serve):
+    wildcard = {"id": "*", "decision": "DECISION_ALLOWED", "excludedIds": ["x" * 1000] * 20_000}
+    line = json.dumps({"result": {"subjects": [wildcard], "cursor": ""}}).encode() + b"\n"
+    # Copying the incomplete line for each of these chunks would take minutes.
+    chunks = [line[i : i + 1000] for i in range(0, len(line), 1000)] + [b""]
+    url, _ = serve(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n" + b"".join(b"%x\r\n%s\r\n" % (len(c), c) for c in chunks))
+    query = pemba.SubjectQuery(pemba.Object("vault", "v0"), "open", "user")
+    assert [len(s.excluded_ids) for s in take(connect(kind, url).list_subjects(query))] == [20_000]
+
+
 def test_each_attempt_asks_for_the_key_after_a_rate_limit(kind, serve):
     url, requests = serve(rate_limit("0.100s"), response(b'{"name": "x"}'), rate_limit("3600s"))
     keys = iter(["first", "second", "third"])
