@@ -303,7 +303,7 @@ func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, 
 		for _, s := range m.GetSubjects() {
 			n++
 			if s.GetId() == "*" {
-				hasWildcard, excluded = true, s.GetExcludedIds()
+				hasWildcard, excluded = true, s.GetExcluded().GetIds()
 			} else {
 				w.add(w.question(object, tuple.Subject{Type: typ, ID: s.GetId()}), s.GetDecision())
 			}

@@ -164,7 +164,7 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 		read: func(m *pb.ListSubjectsResponse) (int, Page) { return len(m.GetSubjects()), pageFrom(m, m.GetCursor()) },
 		result: func(m *pb.ListSubjectsResponse, i int, out *Listed) error {
 			s := m.GetSubjects()[i]
-			out.ExcludedIDs = s.GetExcludedIds()
+			out.ExcludedIDs = s.GetExcluded().GetIds()
 			return out.decode(s.GetId(), s.GetDecision(), s.GetMissingContext(), s.GetError(), r.IncludeErrors)
 		},
 	})

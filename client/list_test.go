@@ -229,7 +229,7 @@ func TestListSubjects_AcceptsAnyNumberOfExceptions(t *testing.T) {
 	virtualnet.InVirtualTime(t, func(t *testing.T) {
 		// These IDs exceed the size limit of other responses.
 		excluded := slices.Repeat([]string{strings.Repeat("x", 1<<10)}, 17<<10)
-		wildcard := &pb.ListedSubject{Id: tuple.Wildcard, Decision: pb.Decision_DECISION_ALLOWED, ExcludedIds: excluded}
+		wildcard := &pb.ListedSubject{Id: tuple.Wildcard, Decision: pb.Decision_DECISION_ALLOWED, Excluded: &pb.ExcludedSubjects{Ids: excluded}}
 		f := &fake{subjects: &pb.ListSubjectsResponse{Token: "t", Subjects: []*pb.ListedSubject{wildcard}}}
 		got := 0
 		for s, err := range dial(t, Config{Addrs: []string{f.serve(t)}}).ListSubjects(t.Context(), ListSubjectsRequest{}) {

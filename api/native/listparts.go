@@ -101,12 +101,16 @@ func (s *permissionServer) fillObject(out *pembav1.ListedObject, r authz.Listed)
 }
 
 func (s *permissionServer) fillSubject(out *pembav1.ListedSubject, r authz.Listed) {
+	var excluded *pembav1.ExcludedSubjects
+	if len(r.Excluded) > 0 {
+		excluded = &pembav1.ExcludedSubjects{Ids: r.Excluded}
+	}
 	if r.Err != nil {
-		*out = pembav1.ListedSubject{Id: r.ID, Error: s.itemError("", r.Err), ExcludedIds: r.Excluded}
+		*out = pembav1.ListedSubject{Id: r.ID, Error: s.itemError("", r.Err), Excluded: excluded}
 		return
 	}
 	out.Id = r.ID
-	out.ExcludedIds = r.Excluded
+	out.Excluded = excluded
 	out.Decision = decisionOf(r.Decision)
 	out.MissingContext = r.Missing
 	out.Error = nil

@@ -125,7 +125,7 @@ func TestListSubjects_PrefixKeepsTheWildcard(t *testing.T) {
 	}
 	var got []string
 	for _, s := range reply.GetSubjects() {
-		got = append(got, fmt.Sprint(s.GetId(), " ", s.GetDecision(), " ", slices.Sorted(slices.Values(s.GetExcludedIds()))))
+		got = append(got, fmt.Sprint(s.GetId(), " ", s.GetDecision(), " ", slices.Sorted(slices.Values(s.GetExcluded().GetIds()))))
 	}
 	if !slices.Equal(got, []string{"* DECISION_ALLOWED [bob cid]"}) {
 		t.Error(got)

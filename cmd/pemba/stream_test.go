@@ -205,7 +205,7 @@ func TestStream_EndsWhenNothingComesWithinTheTimeout(t *testing.T) {
 
 func TestList_PrintsWhatDependsAndWhatCannotBeDecided(t *testing.T) {
 	messages := []proto.Message{&pb.ListSubjectsResponse{Count: 3, Token: "t", Subjects: []*pb.ListedSubject{
-		{Id: "*", Decision: pb.Decision_DECISION_ALLOWED, ExcludedIds: []string{"kim", "bob", "zoe"}},
+		{Id: "*", Decision: pb.Decision_DECISION_ALLOWED, Excluded: &pb.ExcludedSubjects{Ids: []string{"kim", "bob", "zoe"}}},
 		{Id: "kim", Decision: pb.Decision_DECISION_CONDITIONAL, MissingContext: []string{"hour", "ip"}},
 		{Id: "zoe", Error: &pb.Error{Reason: "DEPTH_LIMIT", Message: "too deep", Fix: "look"}},
 	}}}

@@ -91,7 +91,7 @@ func (a *api) Subjects(at string, q graph.SubjectsQuestion) (out []graph.Listed,
 			}
 			r.Cursor = reply.GetCursor()
 			for _, o := range reply.GetSubjects() {
-				excluded = append(excluded, o.GetExcludedIds()...)
+				excluded = append(excluded, o.GetExcluded().GetIds()...)
 				out = append(out, listed(o.GetId(), o.GetDecision(), o.GetMissingContext(), o.GetError()))
 			}
 		}

@@ -176,7 +176,7 @@ func (x ExpandNode_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExpandNode_Kind.Descriptor instead.
 func (ExpandNode_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{13, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{14, 0}
 }
 
 // Result of a tuple's caveat.
@@ -237,7 +237,7 @@ func (x ExpandNode_CaveatState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExpandNode_CaveatState.Descriptor instead.
 func (ExpandNode_CaveatState) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{13, 1}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{14, 1}
 }
 
 // Kind of the step.
@@ -335,7 +335,7 @@ func (x ExplainStep_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExplainStep_Kind.Descriptor instead.
 func (ExplainStep_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22, 0}
 }
 
 // Result of a step.
@@ -396,7 +396,7 @@ func (x ExplainStep_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExplainStep_Outcome.Descriptor instead.
 func (ExplainStep_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 1}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22, 1}
 }
 
 // StreamCheckRequest is one check of a stream, or several.
@@ -1262,7 +1262,7 @@ func (x *ListSubjectsResponse) GetMissingContext() []string {
 // ListedSubject is one result of ListSubjects.
 type ListedSubject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The subject ID. "*" is the wildcard: every subject of the type, except those in excluded_ids.
+	// The subject ID. "*" is the wildcard: every subject of the type, except those in excluded.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Allowed, unless the request asks for more. It is DECISION_UNSPECIFIED if error is set.
 	Decision Decision `protobuf:"varint,2,opt,name=decision,proto3,enum=pemba.v1.Decision" json:"decision,omitempty"`
@@ -1270,9 +1270,8 @@ type ListedSubject struct {
 	MissingContext []string `protobuf:"bytes,3,rep,name=missing_context,json=missingContext,proto3" json:"missing_context,omitempty"`
 	// With include_errors: set if this result could not be evaluated.
 	Error *Error `protobuf:"bytes,4,opt,name=error,proto3" json:"error,omitempty"`
-	// For the wildcard: all its exceptions, regardless of limit and id_prefix. They are the subjects
-	// whose own check is denied, conditional or fails.
-	ExcludedIds   []string `protobuf:"bytes,5,rep,name=excluded_ids,json=excludedIds,proto3" json:"excluded_ids,omitempty"`
+	// Set only for a wildcard that has exceptions.
+	Excluded      *ExcludedSubjects `protobuf:"bytes,5,opt,name=excluded,proto3" json:"excluded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1335,9 +1334,55 @@ func (x *ListedSubject) GetError() *Error {
 	return nil
 }
 
-func (x *ListedSubject) GetExcludedIds() []string {
+func (x *ListedSubject) GetExcluded() *ExcludedSubjects {
 	if x != nil {
-		return x.ExcludedIds
+		return x.Excluded
+	}
+	return nil
+}
+
+// ExcludedSubjects holds all exceptions to a wildcard, regardless of limit and id_prefix.
+type ExcludedSubjects struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The IDs of the subjects whose own check is denied, conditional or fails.
+	Ids           []string `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExcludedSubjects) Reset() {
+	*x = ExcludedSubjects{}
+	mi := &file_pemba_v1_permission_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExcludedSubjects) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExcludedSubjects) ProtoMessage() {}
+
+func (x *ExcludedSubjects) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_permission_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExcludedSubjects.ProtoReflect.Descriptor instead.
+func (*ExcludedSubjects) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ExcludedSubjects) GetIds() []string {
+	if x != nil {
+		return x.Ids
 	}
 	return nil
 }
@@ -1369,7 +1414,7 @@ type ListPermissionsRequest struct {
 
 func (x *ListPermissionsRequest) Reset() {
 	*x = ListPermissionsRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[8]
+	mi := &file_pemba_v1_permission_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1426,7 @@ func (x *ListPermissionsRequest) String() string {
 func (*ListPermissionsRequest) ProtoMessage() {}
 
 func (x *ListPermissionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[8]
+	mi := &file_pemba_v1_permission_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1439,7 @@ func (x *ListPermissionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPermissionsRequest.ProtoReflect.Descriptor instead.
 func (*ListPermissionsRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListPermissionsRequest) GetTenant() string {
@@ -1480,7 +1525,7 @@ type ListPermissionsResponse struct {
 
 func (x *ListPermissionsResponse) Reset() {
 	*x = ListPermissionsResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[9]
+	mi := &file_pemba_v1_permission_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1537,7 @@ func (x *ListPermissionsResponse) String() string {
 func (*ListPermissionsResponse) ProtoMessage() {}
 
 func (x *ListPermissionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[9]
+	mi := &file_pemba_v1_permission_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1550,7 @@ func (x *ListPermissionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPermissionsResponse.ProtoReflect.Descriptor instead.
 func (*ListPermissionsResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListPermissionsResponse) GetPermissions() []*ListedPermission {
@@ -1560,7 +1605,7 @@ type ListedPermission struct {
 
 func (x *ListedPermission) Reset() {
 	*x = ListedPermission{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[10]
+	mi := &file_pemba_v1_permission_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1572,7 +1617,7 @@ func (x *ListedPermission) String() string {
 func (*ListedPermission) ProtoMessage() {}
 
 func (x *ListedPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[10]
+	mi := &file_pemba_v1_permission_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1585,7 +1630,7 @@ func (x *ListedPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedPermission.ProtoReflect.Descriptor instead.
 func (*ListedPermission) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListedPermission) GetName() string {
@@ -1643,7 +1688,7 @@ type ExpandRequest struct {
 
 func (x *ExpandRequest) Reset() {
 	*x = ExpandRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[11]
+	mi := &file_pemba_v1_permission_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1655,7 +1700,7 @@ func (x *ExpandRequest) String() string {
 func (*ExpandRequest) ProtoMessage() {}
 
 func (x *ExpandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[11]
+	mi := &file_pemba_v1_permission_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1668,7 +1713,7 @@ func (x *ExpandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpandRequest.ProtoReflect.Descriptor instead.
 func (*ExpandRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExpandRequest) GetTenant() string {
@@ -1746,7 +1791,7 @@ type ExpandResponse struct {
 
 func (x *ExpandResponse) Reset() {
 	*x = ExpandResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[12]
+	mi := &file_pemba_v1_permission_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1758,7 +1803,7 @@ func (x *ExpandResponse) String() string {
 func (*ExpandResponse) ProtoMessage() {}
 
 func (x *ExpandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[12]
+	mi := &file_pemba_v1_permission_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1771,7 +1816,7 @@ func (x *ExpandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpandResponse.ProtoReflect.Descriptor instead.
 func (*ExpandResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExpandResponse) GetTree() *ExpandNode {
@@ -1837,7 +1882,7 @@ type ExpandNode struct {
 
 func (x *ExpandNode) Reset() {
 	*x = ExpandNode{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[13]
+	mi := &file_pemba_v1_permission_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1849,7 +1894,7 @@ func (x *ExpandNode) String() string {
 func (*ExpandNode) ProtoMessage() {}
 
 func (x *ExpandNode) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[13]
+	mi := &file_pemba_v1_permission_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1862,7 +1907,7 @@ func (x *ExpandNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpandNode.ProtoReflect.Descriptor instead.
 func (*ExpandNode) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ExpandNode) GetKind() ExpandNode_Kind {
@@ -1952,7 +1997,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[14]
+	mi := &file_pemba_v1_permission_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2009,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[14]
+	mi := &file_pemba_v1_permission_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2022,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExplainRequest) GetCheck() *CheckRequest {
@@ -2063,7 +2108,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[15]
+	mi := &file_pemba_v1_permission_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2075,7 +2120,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[15]
+	mi := &file_pemba_v1_permission_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2088,7 +2133,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ExplainResponse) GetAnswer() *CheckResponse {
@@ -2179,7 +2224,7 @@ type SufficientTuples struct {
 
 func (x *SufficientTuples) Reset() {
 	*x = SufficientTuples{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[16]
+	mi := &file_pemba_v1_permission_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2236,7 @@ func (x *SufficientTuples) String() string {
 func (*SufficientTuples) ProtoMessage() {}
 
 func (x *SufficientTuples) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[16]
+	mi := &file_pemba_v1_permission_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2249,7 @@ func (x *SufficientTuples) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SufficientTuples.ProtoReflect.Descriptor instead.
 func (*SufficientTuples) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SufficientTuples) GetTuples() []*Tuple {
@@ -2242,7 +2287,7 @@ type Remedy struct {
 
 func (x *Remedy) Reset() {
 	*x = Remedy{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[17]
+	mi := &file_pemba_v1_permission_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2254,7 +2299,7 @@ func (x *Remedy) String() string {
 func (*Remedy) ProtoMessage() {}
 
 func (x *Remedy) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[17]
+	mi := &file_pemba_v1_permission_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2267,7 +2312,7 @@ func (x *Remedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remedy.ProtoReflect.Descriptor instead.
 func (*Remedy) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Remedy) GetAdd() []*Tuple {
@@ -2360,7 +2405,7 @@ type PermissionImpact struct {
 
 func (x *PermissionImpact) Reset() {
 	*x = PermissionImpact{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[18]
+	mi := &file_pemba_v1_permission_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2417,7 @@ func (x *PermissionImpact) String() string {
 func (*PermissionImpact) ProtoMessage() {}
 
 func (x *PermissionImpact) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[18]
+	mi := &file_pemba_v1_permission_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2430,7 @@ func (x *PermissionImpact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PermissionImpact.ProtoReflect.Descriptor instead.
 func (*PermissionImpact) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{18}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *PermissionImpact) GetType() string {
@@ -2483,7 +2528,7 @@ type AccessChange struct {
 
 func (x *AccessChange) Reset() {
 	*x = AccessChange{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[19]
+	mi := &file_pemba_v1_permission_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2540,7 @@ func (x *AccessChange) String() string {
 func (*AccessChange) ProtoMessage() {}
 
 func (x *AccessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[19]
+	mi := &file_pemba_v1_permission_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2553,7 @@ func (x *AccessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
 func (*AccessChange) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AccessChange) GetObject() *Object {
@@ -2569,7 +2614,7 @@ type Reason struct {
 
 func (x *Reason) Reset() {
 	*x = Reason{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[20]
+	mi := &file_pemba_v1_permission_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2581,7 +2626,7 @@ func (x *Reason) String() string {
 func (*Reason) ProtoMessage() {}
 
 func (x *Reason) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[20]
+	mi := &file_pemba_v1_permission_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2594,7 +2639,7 @@ func (x *Reason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason.ProtoReflect.Descriptor instead.
 func (*Reason) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Reason) GetText() string {
@@ -2667,7 +2712,7 @@ type ExplainStep struct {
 
 func (x *ExplainStep) Reset() {
 	*x = ExplainStep{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[21]
+	mi := &file_pemba_v1_permission_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2724,7 @@ func (x *ExplainStep) String() string {
 func (*ExplainStep) ProtoMessage() {}
 
 func (x *ExplainStep) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[21]
+	mi := &file_pemba_v1_permission_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2737,7 @@ func (x *ExplainStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainStep.ProtoReflect.Descriptor instead.
 func (*ExplainStep) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ExplainStep) GetKind() ExplainStep_Kind {
@@ -2800,7 +2845,7 @@ type Work struct {
 
 func (x *Work) Reset() {
 	*x = Work{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[22]
+	mi := &file_pemba_v1_permission_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2812,7 +2857,7 @@ func (x *Work) String() string {
 func (*Work) ProtoMessage() {}
 
 func (x *Work) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[22]
+	mi := &file_pemba_v1_permission_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2825,7 +2870,7 @@ func (x *Work) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Work.ProtoReflect.Descriptor instead.
 func (*Work) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Work) GetSteps() int32 {
@@ -2870,7 +2915,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[23]
+	mi := &file_pemba_v1_permission_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2882,7 +2927,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[23]
+	mi := &file_pemba_v1_permission_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2895,7 +2940,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{23}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CheckRequest) GetTenant() string {
@@ -2973,7 +3018,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[24]
+	mi := &file_pemba_v1_permission_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2985,7 +3030,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[24]
+	mi := &file_pemba_v1_permission_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2998,7 +3043,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{24}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CheckResponse) GetDecision() Decision {
@@ -3055,7 +3100,7 @@ type BatchCheckRequest struct {
 
 func (x *BatchCheckRequest) Reset() {
 	*x = BatchCheckRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[25]
+	mi := &file_pemba_v1_permission_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3067,7 +3112,7 @@ func (x *BatchCheckRequest) String() string {
 func (*BatchCheckRequest) ProtoMessage() {}
 
 func (x *BatchCheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[25]
+	mi := &file_pemba_v1_permission_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3080,7 +3125,7 @@ func (x *BatchCheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckRequest.ProtoReflect.Descriptor instead.
 func (*BatchCheckRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{25}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BatchCheckRequest) GetTenant() string {
@@ -3135,7 +3180,7 @@ type BatchCheckItem struct {
 
 func (x *BatchCheckItem) Reset() {
 	*x = BatchCheckItem{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[26]
+	mi := &file_pemba_v1_permission_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3147,7 +3192,7 @@ func (x *BatchCheckItem) String() string {
 func (*BatchCheckItem) ProtoMessage() {}
 
 func (x *BatchCheckItem) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[26]
+	mi := &file_pemba_v1_permission_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3160,7 +3205,7 @@ func (x *BatchCheckItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckItem.ProtoReflect.Descriptor instead.
 func (*BatchCheckItem) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{26}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BatchCheckItem) GetObject() *Object {
@@ -3206,7 +3251,7 @@ type BatchCheckResponse struct {
 
 func (x *BatchCheckResponse) Reset() {
 	*x = BatchCheckResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[27]
+	mi := &file_pemba_v1_permission_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3263,7 @@ func (x *BatchCheckResponse) String() string {
 func (*BatchCheckResponse) ProtoMessage() {}
 
 func (x *BatchCheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[27]
+	mi := &file_pemba_v1_permission_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3276,7 @@ func (x *BatchCheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckResponse.ProtoReflect.Descriptor instead.
 func (*BatchCheckResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{27}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BatchCheckResponse) GetResults() []*BatchCheckResult {
@@ -3272,7 +3317,7 @@ type BatchCheckResult struct {
 
 func (x *BatchCheckResult) Reset() {
 	*x = BatchCheckResult{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[28]
+	mi := &file_pemba_v1_permission_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3284,7 +3329,7 @@ func (x *BatchCheckResult) String() string {
 func (*BatchCheckResult) ProtoMessage() {}
 
 func (x *BatchCheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[28]
+	mi := &file_pemba_v1_permission_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3297,7 +3342,7 @@ func (x *BatchCheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckResult.ProtoReflect.Descriptor instead.
 func (*BatchCheckResult) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{28}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BatchCheckResult) GetDecision() Decision {
@@ -3341,7 +3386,7 @@ type Reason_Unknown struct {
 
 func (x *Reason_Unknown) Reset() {
 	*x = Reason_Unknown{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[29]
+	mi := &file_pemba_v1_permission_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3353,7 +3398,7 @@ func (x *Reason_Unknown) String() string {
 func (*Reason_Unknown) ProtoMessage() {}
 
 func (x *Reason_Unknown) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[29]
+	mi := &file_pemba_v1_permission_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3366,7 +3411,7 @@ func (x *Reason_Unknown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Unknown.ProtoReflect.Descriptor instead.
 func (*Reason_Unknown) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 0}
 }
 
 func (x *Reason_Unknown) GetObject() *Object {
@@ -3402,7 +3447,7 @@ type Reason_Access struct {
 
 func (x *Reason_Access) Reset() {
 	*x = Reason_Access{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[30]
+	mi := &file_pemba_v1_permission_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3414,7 +3459,7 @@ func (x *Reason_Access) String() string {
 func (*Reason_Access) ProtoMessage() {}
 
 func (x *Reason_Access) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[30]
+	mi := &file_pemba_v1_permission_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3427,7 +3472,7 @@ func (x *Reason_Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Access.ProtoReflect.Descriptor instead.
 func (*Reason_Access) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 1}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 1}
 }
 
 func (x *Reason_Access) GetGrantedBy() []*Reason_Path {
@@ -3482,7 +3527,7 @@ type Reason_MissingTuple struct {
 
 func (x *Reason_MissingTuple) Reset() {
 	*x = Reason_MissingTuple{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3494,7 +3539,7 @@ func (x *Reason_MissingTuple) String() string {
 func (*Reason_MissingTuple) ProtoMessage() {}
 
 func (x *Reason_MissingTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3507,7 +3552,7 @@ func (x *Reason_MissingTuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_MissingTuple.ProtoReflect.Descriptor instead.
 func (*Reason_MissingTuple) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 2}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 2}
 }
 
 func (x *Reason_MissingTuple) GetObject() *Object {
@@ -3544,7 +3589,7 @@ type Reason_Path struct {
 
 func (x *Reason_Path) Reset() {
 	*x = Reason_Path{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3556,7 +3601,7 @@ func (x *Reason_Path) String() string {
 func (*Reason_Path) ProtoMessage() {}
 
 func (x *Reason_Path) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3569,7 +3614,7 @@ func (x *Reason_Path) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Path.ProtoReflect.Descriptor instead.
 func (*Reason_Path) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 3}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 3}
 }
 
 func (x *Reason_Path) GetTuples() []*Reason_PathTuple {
@@ -3599,7 +3644,7 @@ type Reason_PathTuple struct {
 
 func (x *Reason_PathTuple) Reset() {
 	*x = Reason_PathTuple{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[33]
+	mi := &file_pemba_v1_permission_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3611,7 +3656,7 @@ func (x *Reason_PathTuple) String() string {
 func (*Reason_PathTuple) ProtoMessage() {}
 
 func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[33]
+	mi := &file_pemba_v1_permission_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3624,7 +3669,7 @@ func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_PathTuple.ProtoReflect.Descriptor instead.
 func (*Reason_PathTuple) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 4}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 4}
 }
 
 func (x *Reason_PathTuple) GetTuple() *Tuple {
@@ -3681,7 +3726,7 @@ type Reason_Written struct {
 
 func (x *Reason_Written) Reset() {
 	*x = Reason_Written{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[34]
+	mi := &file_pemba_v1_permission_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +3738,7 @@ func (x *Reason_Written) String() string {
 func (*Reason_Written) ProtoMessage() {}
 
 func (x *Reason_Written) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[34]
+	mi := &file_pemba_v1_permission_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3706,7 +3751,7 @@ func (x *Reason_Written) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Written.ProtoReflect.Descriptor instead.
 func (*Reason_Written) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 5}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 5}
 }
 
 func (x *Reason_Written) GetTime() *timestamppb.Timestamp {
@@ -3765,7 +3810,7 @@ type ExplainStep_CaveatUse struct {
 
 func (x *ExplainStep_CaveatUse) Reset() {
 	*x = ExplainStep_CaveatUse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[35]
+	mi := &file_pemba_v1_permission_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3777,7 +3822,7 @@ func (x *ExplainStep_CaveatUse) String() string {
 func (*ExplainStep_CaveatUse) ProtoMessage() {}
 
 func (x *ExplainStep_CaveatUse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[35]
+	mi := &file_pemba_v1_permission_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3790,7 +3835,7 @@ func (x *ExplainStep_CaveatUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainStep_CaveatUse.ProtoReflect.Descriptor instead.
 func (*ExplainStep_CaveatUse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22, 0}
 }
 
 func (x *ExplainStep_CaveatUse) GetName() string {
@@ -3916,13 +3961,15 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x0eexcluded_count\x18\b \x01(\x03R\rexcludedCount\x12#\n" +
 	"\romitted_count\x18\t \x01(\x03R\fomittedCount\x12'\n" +
 	"\x0fmissing_context\x18\n" +
-	" \x03(\tR\x0emissingContext\"\xc2\x01\n" +
+	" \x03(\tR\x0emissingContext\"\xd7\x01\n" +
 	"\rListedSubject\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\bdecision\x18\x02 \x01(\x0e2\x12.pemba.v1.DecisionR\bdecision\x12'\n" +
 	"\x0fmissing_context\x18\x03 \x03(\tR\x0emissingContext\x12%\n" +
-	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorR\x05error\x12!\n" +
-	"\fexcluded_ids\x18\x05 \x03(\tR\vexcludedIds\"\xa2\x03\n" +
+	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorR\x05error\x126\n" +
+	"\bexcluded\x18\x05 \x01(\v2\x1a.pemba.v1.ExcludedSubjectsR\bexcluded\"$\n" +
+	"\x10ExcludedSubjects\x12\x10\n" +
+	"\x03ids\x18\x01 \x03(\tR\x03ids\"\xa2\x03\n" +
 	"\x16ListPermissionsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12(\n" +
 	"\x06object\x18\x02 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
@@ -4215,7 +4262,7 @@ func file_pemba_v1_permission_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_permission_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_pemba_v1_permission_proto_goTypes = []any{
 	(Decision)(0),                   // 0: pemba.v1.Decision
 	(ExpandNode_Kind)(0),            // 1: pemba.v1.ExpandNode.Kind
@@ -4230,166 +4277,168 @@ var file_pemba_v1_permission_proto_goTypes = []any{
 	(*ListSubjectsRequest)(nil),     // 10: pemba.v1.ListSubjectsRequest
 	(*ListSubjectsResponse)(nil),    // 11: pemba.v1.ListSubjectsResponse
 	(*ListedSubject)(nil),           // 12: pemba.v1.ListedSubject
-	(*ListPermissionsRequest)(nil),  // 13: pemba.v1.ListPermissionsRequest
-	(*ListPermissionsResponse)(nil), // 14: pemba.v1.ListPermissionsResponse
-	(*ListedPermission)(nil),        // 15: pemba.v1.ListedPermission
-	(*ExpandRequest)(nil),           // 16: pemba.v1.ExpandRequest
-	(*ExpandResponse)(nil),          // 17: pemba.v1.ExpandResponse
-	(*ExpandNode)(nil),              // 18: pemba.v1.ExpandNode
-	(*ExplainRequest)(nil),          // 19: pemba.v1.ExplainRequest
-	(*ExplainResponse)(nil),         // 20: pemba.v1.ExplainResponse
-	(*SufficientTuples)(nil),        // 21: pemba.v1.SufficientTuples
-	(*Remedy)(nil),                  // 22: pemba.v1.Remedy
-	(*PermissionImpact)(nil),        // 23: pemba.v1.PermissionImpact
-	(*AccessChange)(nil),            // 24: pemba.v1.AccessChange
-	(*Reason)(nil),                  // 25: pemba.v1.Reason
-	(*ExplainStep)(nil),             // 26: pemba.v1.ExplainStep
-	(*Work)(nil),                    // 27: pemba.v1.Work
-	(*CheckRequest)(nil),            // 28: pemba.v1.CheckRequest
-	(*CheckResponse)(nil),           // 29: pemba.v1.CheckResponse
-	(*BatchCheckRequest)(nil),       // 30: pemba.v1.BatchCheckRequest
-	(*BatchCheckItem)(nil),          // 31: pemba.v1.BatchCheckItem
-	(*BatchCheckResponse)(nil),      // 32: pemba.v1.BatchCheckResponse
-	(*BatchCheckResult)(nil),        // 33: pemba.v1.BatchCheckResult
-	(*Reason_Unknown)(nil),          // 34: pemba.v1.Reason.Unknown
-	(*Reason_Access)(nil),           // 35: pemba.v1.Reason.Access
-	(*Reason_MissingTuple)(nil),     // 36: pemba.v1.Reason.MissingTuple
-	(*Reason_Path)(nil),             // 37: pemba.v1.Reason.Path
-	(*Reason_PathTuple)(nil),        // 38: pemba.v1.Reason.PathTuple
-	(*Reason_Written)(nil),          // 39: pemba.v1.Reason.Written
-	(*ExplainStep_CaveatUse)(nil),   // 40: pemba.v1.ExplainStep.CaveatUse
-	(*Error)(nil),                   // 41: pemba.v1.Error
-	(*Subject)(nil),                 // 42: pemba.v1.Subject
-	(*Tuple)(nil),                   // 43: pemba.v1.Tuple
-	(*Consistency)(nil),             // 44: pemba.v1.Consistency
-	(*timestamppb.Timestamp)(nil),   // 45: google.protobuf.Timestamp
-	(*Object)(nil),                  // 46: pemba.v1.Object
-	(*AuditCheck)(nil),              // 47: pemba.v1.AuditCheck
-	(*RowFilterRequest)(nil),        // 48: pemba.v1.RowFilterRequest
-	(*RowFilterResponse)(nil),       // 49: pemba.v1.RowFilterResponse
+	(*ExcludedSubjects)(nil),        // 13: pemba.v1.ExcludedSubjects
+	(*ListPermissionsRequest)(nil),  // 14: pemba.v1.ListPermissionsRequest
+	(*ListPermissionsResponse)(nil), // 15: pemba.v1.ListPermissionsResponse
+	(*ListedPermission)(nil),        // 16: pemba.v1.ListedPermission
+	(*ExpandRequest)(nil),           // 17: pemba.v1.ExpandRequest
+	(*ExpandResponse)(nil),          // 18: pemba.v1.ExpandResponse
+	(*ExpandNode)(nil),              // 19: pemba.v1.ExpandNode
+	(*ExplainRequest)(nil),          // 20: pemba.v1.ExplainRequest
+	(*ExplainResponse)(nil),         // 21: pemba.v1.ExplainResponse
+	(*SufficientTuples)(nil),        // 22: pemba.v1.SufficientTuples
+	(*Remedy)(nil),                  // 23: pemba.v1.Remedy
+	(*PermissionImpact)(nil),        // 24: pemba.v1.PermissionImpact
+	(*AccessChange)(nil),            // 25: pemba.v1.AccessChange
+	(*Reason)(nil),                  // 26: pemba.v1.Reason
+	(*ExplainStep)(nil),             // 27: pemba.v1.ExplainStep
+	(*Work)(nil),                    // 28: pemba.v1.Work
+	(*CheckRequest)(nil),            // 29: pemba.v1.CheckRequest
+	(*CheckResponse)(nil),           // 30: pemba.v1.CheckResponse
+	(*BatchCheckRequest)(nil),       // 31: pemba.v1.BatchCheckRequest
+	(*BatchCheckItem)(nil),          // 32: pemba.v1.BatchCheckItem
+	(*BatchCheckResponse)(nil),      // 33: pemba.v1.BatchCheckResponse
+	(*BatchCheckResult)(nil),        // 34: pemba.v1.BatchCheckResult
+	(*Reason_Unknown)(nil),          // 35: pemba.v1.Reason.Unknown
+	(*Reason_Access)(nil),           // 36: pemba.v1.Reason.Access
+	(*Reason_MissingTuple)(nil),     // 37: pemba.v1.Reason.MissingTuple
+	(*Reason_Path)(nil),             // 38: pemba.v1.Reason.Path
+	(*Reason_PathTuple)(nil),        // 39: pemba.v1.Reason.PathTuple
+	(*Reason_Written)(nil),          // 40: pemba.v1.Reason.Written
+	(*ExplainStep_CaveatUse)(nil),   // 41: pemba.v1.ExplainStep.CaveatUse
+	(*Error)(nil),                   // 42: pemba.v1.Error
+	(*Subject)(nil),                 // 43: pemba.v1.Subject
+	(*Tuple)(nil),                   // 44: pemba.v1.Tuple
+	(*Consistency)(nil),             // 45: pemba.v1.Consistency
+	(*timestamppb.Timestamp)(nil),   // 46: google.protobuf.Timestamp
+	(*Object)(nil),                  // 47: pemba.v1.Object
+	(*AuditCheck)(nil),              // 48: pemba.v1.AuditCheck
+	(*RowFilterRequest)(nil),        // 49: pemba.v1.RowFilterRequest
+	(*RowFilterResponse)(nil),       // 50: pemba.v1.RowFilterResponse
 }
 var file_pemba_v1_permission_proto_depIdxs = []int32{
-	28,  // 0: pemba.v1.StreamCheckRequest.check:type_name -> pemba.v1.CheckRequest
-	30,  // 1: pemba.v1.StreamCheckRequest.batch:type_name -> pemba.v1.BatchCheckRequest
-	29,  // 2: pemba.v1.StreamCheckResponse.check:type_name -> pemba.v1.CheckResponse
-	32,  // 3: pemba.v1.StreamCheckResponse.batch:type_name -> pemba.v1.BatchCheckResponse
-	41,  // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
-	42,  // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
-	43,  // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	29,  // 0: pemba.v1.StreamCheckRequest.check:type_name -> pemba.v1.CheckRequest
+	31,  // 1: pemba.v1.StreamCheckRequest.batch:type_name -> pemba.v1.BatchCheckRequest
+	30,  // 2: pemba.v1.StreamCheckResponse.check:type_name -> pemba.v1.CheckResponse
+	33,  // 3: pemba.v1.StreamCheckResponse.batch:type_name -> pemba.v1.BatchCheckResponse
+	42,  // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
+	43,  // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
+	44,  // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
 	9,   // 8: pemba.v1.ListObjectsResponse.objects:type_name -> pemba.v1.ListedObject
-	45,  // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	0,   // 10: pemba.v1.ListedObject.decision:type_name -> pemba.v1.Decision
-	41,  // 11: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
-	46,  // 12: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
-	43,  // 13: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 14: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	42,  // 11: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
+	47,  // 12: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
+	44,  // 13: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 14: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
 	12,  // 15: pemba.v1.ListSubjectsResponse.subjects:type_name -> pemba.v1.ListedSubject
-	45,  // 16: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	46,  // 16: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
 	0,   // 17: pemba.v1.ListedSubject.decision:type_name -> pemba.v1.Decision
-	41,  // 18: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
-	46,  // 19: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
-	42,  // 20: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
-	43,  // 21: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 22: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
-	15,  // 23: pemba.v1.ListPermissionsResponse.permissions:type_name -> pemba.v1.ListedPermission
-	45,  // 24: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,   // 25: pemba.v1.ListedPermission.decision:type_name -> pemba.v1.Decision
-	41,  // 26: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
-	46,  // 27: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
-	43,  // 28: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 29: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
-	18,  // 30: pemba.v1.ExpandResponse.tree:type_name -> pemba.v1.ExpandNode
-	27,  // 31: pemba.v1.ExpandResponse.work:type_name -> pemba.v1.Work
-	45,  // 32: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
-	1,   // 33: pemba.v1.ExpandNode.kind:type_name -> pemba.v1.ExpandNode.Kind
-	46,  // 34: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
-	43,  // 35: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
-	2,   // 36: pemba.v1.ExpandNode.caveat:type_name -> pemba.v1.ExpandNode.CaveatState
-	18,  // 37: pemba.v1.ExpandNode.children:type_name -> pemba.v1.ExpandNode
-	28,  // 38: pemba.v1.ExplainRequest.check:type_name -> pemba.v1.CheckRequest
-	45,  // 39: pemba.v1.ExplainRequest.decision_time:type_name -> google.protobuf.Timestamp
-	29,  // 40: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
-	26,  // 41: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
-	45,  // 42: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
-	45,  // 43: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
-	41,  // 44: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
-	25,  // 45: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
-	22,  // 46: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
-	21,  // 47: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
-	45,  // 48: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
-	43,  // 49: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
-	43,  // 50: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
-	43,  // 51: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
-	23,  // 52: pemba.v1.Remedy.impact:type_name -> pemba.v1.PermissionImpact
-	24,  // 53: pemba.v1.PermissionImpact.gained:type_name -> pemba.v1.AccessChange
-	24,  // 54: pemba.v1.PermissionImpact.lost:type_name -> pemba.v1.AccessChange
-	24,  // 55: pemba.v1.PermissionImpact.uncertain:type_name -> pemba.v1.AccessChange
-	46,  // 56: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
-	42,  // 57: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
-	0,   // 58: pemba.v1.AccessChange.before:type_name -> pemba.v1.Decision
-	0,   // 59: pemba.v1.AccessChange.after:type_name -> pemba.v1.Decision
-	35,  // 60: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
-	34,  // 61: pemba.v1.Reason.unknown:type_name -> pemba.v1.Reason.Unknown
-	3,   // 62: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
-	4,   // 63: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	46,  // 64: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
-	43,  // 65: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
-	40,  // 66: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	26,  // 67: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
-	46,  // 68: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
-	42,  // 69: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
-	43,  // 70: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 71: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
-	0,   // 72: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
-	27,  // 73: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
-	45,  // 74: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	31,  // 75: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
-	43,  // 76: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 77: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
-	46,  // 78: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
-	42,  // 79: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
-	33,  // 80: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
-	45,  // 81: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,   // 82: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
-	27,  // 83: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
-	41,  // 84: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
-	46,  // 85: pemba.v1.Reason.Unknown.object:type_name -> pemba.v1.Object
-	37,  // 86: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
-	37,  // 87: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
-	36,  // 88: pemba.v1.Reason.Access.missing:type_name -> pemba.v1.Reason.MissingTuple
-	46,  // 89: pemba.v1.Reason.MissingTuple.object:type_name -> pemba.v1.Object
-	42,  // 90: pemba.v1.Reason.MissingTuple.subject:type_name -> pemba.v1.Subject
-	38,  // 91: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
-	43,  // 92: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
-	40,  // 93: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	39,  // 94: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
-	45,  // 95: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
-	47,  // 96: pemba.v1.Reason.Written.checks:type_name -> pemba.v1.AuditCheck
-	4,   // 97: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	28,  // 98: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
-	30,  // 99: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
-	5,   // 100: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
-	7,   // 101: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
-	48,  // 102: pemba.v1.PermissionService.RowFilter:input_type -> pemba.v1.RowFilterRequest
-	10,  // 103: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
-	13,  // 104: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
-	16,  // 105: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
-	19,  // 106: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
-	29,  // 107: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
-	32,  // 108: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
-	6,   // 109: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
-	8,   // 110: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
-	49,  // 111: pemba.v1.PermissionService.RowFilter:output_type -> pemba.v1.RowFilterResponse
-	11,  // 112: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
-	14,  // 113: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
-	17,  // 114: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
-	20,  // 115: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
-	107, // [107:116] is the sub-list for method output_type
-	98,  // [98:107] is the sub-list for method input_type
-	98,  // [98:98] is the sub-list for extension type_name
-	98,  // [98:98] is the sub-list for extension extendee
-	0,   // [0:98] is the sub-list for field type_name
+	42,  // 18: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
+	13,  // 19: pemba.v1.ListedSubject.excluded:type_name -> pemba.v1.ExcludedSubjects
+	47,  // 20: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
+	43,  // 21: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
+	44,  // 22: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 23: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
+	16,  // 24: pemba.v1.ListPermissionsResponse.permissions:type_name -> pemba.v1.ListedPermission
+	46,  // 25: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,   // 26: pemba.v1.ListedPermission.decision:type_name -> pemba.v1.Decision
+	42,  // 27: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
+	47,  // 28: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
+	44,  // 29: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 30: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
+	19,  // 31: pemba.v1.ExpandResponse.tree:type_name -> pemba.v1.ExpandNode
+	28,  // 32: pemba.v1.ExpandResponse.work:type_name -> pemba.v1.Work
+	46,  // 33: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
+	1,   // 34: pemba.v1.ExpandNode.kind:type_name -> pemba.v1.ExpandNode.Kind
+	47,  // 35: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
+	44,  // 36: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
+	2,   // 37: pemba.v1.ExpandNode.caveat:type_name -> pemba.v1.ExpandNode.CaveatState
+	19,  // 38: pemba.v1.ExpandNode.children:type_name -> pemba.v1.ExpandNode
+	29,  // 39: pemba.v1.ExplainRequest.check:type_name -> pemba.v1.CheckRequest
+	46,  // 40: pemba.v1.ExplainRequest.decision_time:type_name -> google.protobuf.Timestamp
+	30,  // 41: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
+	27,  // 42: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
+	46,  // 43: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
+	46,  // 44: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
+	42,  // 45: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
+	26,  // 46: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
+	23,  // 47: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
+	22,  // 48: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
+	46,  // 49: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
+	44,  // 50: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
+	44,  // 51: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
+	44,  // 52: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
+	24,  // 53: pemba.v1.Remedy.impact:type_name -> pemba.v1.PermissionImpact
+	25,  // 54: pemba.v1.PermissionImpact.gained:type_name -> pemba.v1.AccessChange
+	25,  // 55: pemba.v1.PermissionImpact.lost:type_name -> pemba.v1.AccessChange
+	25,  // 56: pemba.v1.PermissionImpact.uncertain:type_name -> pemba.v1.AccessChange
+	47,  // 57: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
+	43,  // 58: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
+	0,   // 59: pemba.v1.AccessChange.before:type_name -> pemba.v1.Decision
+	0,   // 60: pemba.v1.AccessChange.after:type_name -> pemba.v1.Decision
+	36,  // 61: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
+	35,  // 62: pemba.v1.Reason.unknown:type_name -> pemba.v1.Reason.Unknown
+	3,   // 63: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
+	4,   // 64: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	47,  // 65: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
+	44,  // 66: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
+	41,  // 67: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	27,  // 68: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
+	47,  // 69: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
+	43,  // 70: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
+	44,  // 71: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 72: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
+	0,   // 73: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
+	28,  // 74: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
+	46,  // 75: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	32,  // 76: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
+	44,  // 77: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	45,  // 78: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
+	47,  // 79: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
+	43,  // 80: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
+	34,  // 81: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
+	46,  // 82: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,   // 83: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
+	28,  // 84: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
+	42,  // 85: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
+	47,  // 86: pemba.v1.Reason.Unknown.object:type_name -> pemba.v1.Object
+	38,  // 87: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
+	38,  // 88: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
+	37,  // 89: pemba.v1.Reason.Access.missing:type_name -> pemba.v1.Reason.MissingTuple
+	47,  // 90: pemba.v1.Reason.MissingTuple.object:type_name -> pemba.v1.Object
+	43,  // 91: pemba.v1.Reason.MissingTuple.subject:type_name -> pemba.v1.Subject
+	39,  // 92: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
+	44,  // 93: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
+	41,  // 94: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	40,  // 95: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
+	46,  // 96: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
+	48,  // 97: pemba.v1.Reason.Written.checks:type_name -> pemba.v1.AuditCheck
+	4,   // 98: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	29,  // 99: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
+	31,  // 100: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
+	5,   // 101: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
+	7,   // 102: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
+	49,  // 103: pemba.v1.PermissionService.RowFilter:input_type -> pemba.v1.RowFilterRequest
+	10,  // 104: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
+	14,  // 105: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
+	17,  // 106: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
+	20,  // 107: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
+	30,  // 108: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
+	33,  // 109: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
+	6,   // 110: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
+	8,   // 111: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
+	50,  // 112: pemba.v1.PermissionService.RowFilter:output_type -> pemba.v1.RowFilterResponse
+	11,  // 113: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
+	15,  // 114: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
+	18,  // 115: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
+	21,  // 116: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
+	108, // [108:117] is the sub-list for method output_type
+	99,  // [99:108] is the sub-list for method input_type
+	99,  // [99:99] is the sub-list for extension type_name
+	99,  // [99:99] is the sub-list for extension extendee
+	0,   // [0:99] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_permission_proto_init() }
@@ -4416,7 +4465,7 @@ func file_pemba_v1_permission_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_permission_proto_rawDesc), len(file_pemba_v1_permission_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -174,7 +174,8 @@ def require_decision(message: Any) -> Result:
 def decode_listed(message: Any, include_errors: bool) -> Listed:
     """Translates a result of a list. It raises the result's error, unless the caller has asked for errors."""
     result = decode_result(message) if include_errors else require_decision(message)
-    return Listed(result.decision, result.missing, result.error, message.get("id") or message["name"], message.get("excludedIds", []))
+    excluded_ids = message["excluded"]["ids"] if "excluded" in message else []
+    return Listed(result.decision, result.missing, result.error, message.get("id") or message["name"], excluded_ids)
 
 
 def decode_page(response: Any, field: str, include_errors: bool) -> ListPage:

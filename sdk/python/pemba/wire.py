@@ -234,6 +234,10 @@ class Error(TypedDict):
     retry: NotRequired[str]
 
 
+class ExcludedSubjects(TypedDict):
+    ids: list[str]
+
+
 class ExpandNode(TypedDict):
     kind: ExpandNodeKind
     object: NotRequired[ObjectRef]
@@ -457,7 +461,7 @@ class ListedSubject(TypedDict):
     decision: Decision
     missingContext: list[str]
     error: NotRequired[Error]
-    excludedIds: list[str]
+    excluded: NotRequired[ExcludedSubjects]
 
 
 class Member(TypedDict):

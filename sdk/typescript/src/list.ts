@@ -39,13 +39,13 @@ export interface ListPage {
   readonly missing: readonly string[];
 }
 
-type Item = Pick<wire.ListedSubject, "id" | "decision" | "missingContext" | "error"> & { excludedIds?: string[] };
+type Item = Pick<wire.ListedSubject, "id" | "decision" | "missingContext" | "error" | "excluded">;
 
 /** Translates a result. It throws the result's error, unless the caller has asked for errors. */
 export function decodeListed(item: Item, { includeErrors }: ListOptions): Listed {
   const result = decodeResult(item);
   if (result.error && !includeErrors) throw result.error;
-  return { id: item.id, ...result, excludedIds: item.excludedIds ?? [] };
+  return { id: item.id, ...result, excludedIds: item.excluded?.ids ?? [] };
 }
 
 export function decodePage(

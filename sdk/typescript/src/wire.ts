@@ -222,6 +222,10 @@ export interface Error {
   retry?: string;
 }
 
+export interface ExcludedSubjects {
+  ids: string[];
+}
+
 export interface ExpandNode {
   kind: ExpandNodeKind;
   object?: ObjectRef;
@@ -437,7 +441,7 @@ export interface ListedSubject {
   decision: Decision;
   missingContext: string[];
   error?: Error;
-  excludedIds: string[];
+  excluded?: ExcludedSubjects;
 }
 
 export interface Member {

@@ -49,7 +49,8 @@ export async function list(
     : await collect(api.permissions.listObjects({ ...request, subject, type }, options));
   const rows = parts.flatMap<ListedSubject | ListedObject>((p) => ("subjects" in p ? p.subjects : p.objects));
   const last = { excludedCount: 0n, ...parts.at(-1)! };
-  return { rows: rows.map((r) => ({ excludedIds: [] as string[], ...r, type, relation })), next: last.cursor, last };
+  const excludedFrom = (r: ListedSubject | ListedObject) => ("excluded" in r && r.excluded ? r.excluded.ids : []);
+  return { rows: rows.map((r) => ({ ...r, excludedIds: excludedFrom(r), type, relation })), next: last.cursor, last };
 }
 
 type Part = Awaited<ReturnType<typeof list>>;
