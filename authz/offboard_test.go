@@ -179,5 +179,6 @@ definition forum {
 	const marked = "org:o(subtracted) doc:a(subtracted) doc:b(subtracted)"
 	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [doc:b org:o] orphans [] remaining ["+marked+"] keeps access")
 	w.touch("club:c#member@user:mia", "forum:f#moderator@user:*", "forum:g#tester@user:*")
-	w.wantOffboarding(OffboardRequest{Subject: mia}, "deleted [] kept [club:c doc:b org:o] orphans [] remaining ["+marked+" club:c(subtracted) forum:f forum:g] keeps access")
+	w.wantOffboarding(OffboardRequest{Subject: mia},
+		"deleted [] kept [club:c doc:b org:o] orphans [] remaining ["+marked+" club:c(subtracted) forum:f forum:g] keeps access")
 }

@@ -280,7 +280,8 @@ func TestFollower_LogsThatItHoldsRemovalsOfAMixedShape(t *testing.T) {
 
 func TestFollower_DeletesUpToHalfOfAMixedLinkWithoutMarks(t *testing.T) {
 	s := newShop(t)
-	s.node.WriteSchema(strings.Replace(testSchema, "permission view", "relation parent: doc\npermission inherit = parent->viewer - parent->banned\npermission view", 1))
+	s.node.WriteSchema(strings.Replace(testSchema, "permission view",
+		"relation parent: doc\npermission inherit = parent->viewer - parent->banned\npermission view", 1))
 	s.install(strings.NewReplacer("doc#banned@user", "doc#parent@doc", ", caveat, context", "").Replace(shopFile))
 	reload := func(rows int) {
 		s.exec(fmt.Sprintf(`TRUNCATE bans; INSERT INTO bans SELECT 'a', i FROM generate_series(1, %d) i`, rows))

@@ -81,7 +81,8 @@ func newLogoutCommand(env *cli.Env) *cobra.Command {
 		}
 		created, err := refreshLogin(ctx, env, s, l)
 		if err == nil {
-			_, err = callMutation(withIAMToken(ctx, created.GetIamToken()), s, "revoking the login", iampb.NewRefreshTokenServiceClient, iampb.RefreshTokenServiceClient.Revoke,
+			_, err = callMutation(withIAMToken(ctx, created.GetIamToken()), s, "revoking the login",
+				iampb.NewRefreshTokenServiceClient, iampb.RefreshTokenServiceClient.Revoke,
 				&iampb.RevokeRefreshTokenRequest{Filter: &iampb.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: l.RefreshToken}})
 		}
 		// The error invalid_grant means that the login has already ended.
