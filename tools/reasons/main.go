@@ -110,7 +110,7 @@ Each reason has exactly one code. The Go client has a constant for each reason, 
 |---|---|
 | a gRPC call | in the detail google.rpc.ErrorInfo, with value and fix as metadata. BadRequest names an invalid field, and RetryInfo says when to retry |
 | a call over [JSON](../start/http.md#errors) | in the same detail, at details[0].debug.reason |
-| one check in a batch, or one row in a list | in its [Error](api.md#error) |
+| one check in a batch, or one result of a list with include_errors | in its [Error](api.md#error) |
 
 The [SpiceDB](../migrate/spicedb.md#errors) and [OpenFGA](../migrate/openfga.md#errors) APIs have their own error codes.
 See [limits](limits.md) for the reason that each limit returns.
