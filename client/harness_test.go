@@ -85,6 +85,7 @@ type fake struct {
 	watch  func(*pb.WatchRequest, grpc.ServerStreamingServer[pb.WatchResponse]) error
 	batch  func(context.Context, *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error)
 	delete func(grpc.ServerStreamingServer[pb.DeleteMatchingResponse]) error
+	remove func(grpc.ServerStreamingServer[pb.DeleteObjectResponse]) error
 	load   func(grpc.BidiStreamingServer[pb.ImportRequest, pb.ImportResponse]) error
 	health healthpb.HealthServer
 	// subjects is the only message of ListSubjects.
@@ -120,6 +121,13 @@ func (f *fake) ListSubjects(_ *pb.ListSubjectsRequest, s grpc.ServerStreamingSer
 
 func (f *fake) Watch(r *pb.WatchRequest, s grpc.ServerStreamingServer[pb.WatchResponse]) error {
 	return f.watch(r, s)
+}
+
+func (f *fake) DeleteObject(r *pb.DeleteObjectRequest, s grpc.ServerStreamingServer[pb.DeleteObjectResponse]) error {
+	if f.remove == nil {
+		return f.UnimplementedTupleServiceServer.DeleteObject(r, s)
+	}
+	return f.remove(s)
 }
 
 func (f *fake) DeleteMatching(_ *pb.DeleteMatchingRequest, s grpc.ServerStreamingServer[pb.DeleteMatchingResponse]) error {

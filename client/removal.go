@@ -58,10 +58,10 @@ type KeptTuple struct {
 func (c *Client) DeleteObject(ctx context.Context, r DeleteObjectRequest) (Removal, error) {
 	request := &pb.DeleteObjectRequest{Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), AllowAccessGain: r.AllowAccessGain, DryRun: r.DryRun}
 	var result Removal
-	stream := &failover.Stream[pb.DeleteObjectResponse]{IdleTimeout: cmp.Or(r.Timeout, removalTimeout), IsChange: !r.DryRun, IsReadOnly: r.DryRun}
+	stream := &failover.Stream[pb.DeleteObjectResponse]{
+		IdleTimeout: cmp.Or(r.Timeout, removalTimeout), IsChange: !r.DryRun, IsReadOnly: r.DryRun, CannotResume: true,
+	}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteObjectResponse], error) {
-		// A dry run starts from the beginning after a failure.
-		result = Removal{}
 		return pb.NewTupleServiceClient(conn).DeleteObject(ctx, request)
 	}
 	stream.Handle = func(part *pb.DeleteObjectResponse) error {

@@ -45,6 +45,9 @@ type Stream[R any] struct {
 	// stream is still open, but never concurrently with itself or with Handle.
 	IsReadOnly bool
 
+	// CannotResume stops Run from retrying after the first message. Starting over might never end, because messages restart the timeout.
+	CannotResume bool
+
 	// IsChange marks a request that changes data and has no request ID. Run does not retry it after an attempt that may have
 	// taken effect, and sets MayHaveApplied instead.
 	IsChange       bool
@@ -65,7 +68,7 @@ func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
 		}
 		s, received, err := st.attempt(ctx, c, s)
 		c.pool.RecordRead(ctx, s, received)
-		if st.MayHaveApplied && err != nil {
+		if err != nil && (st.MayHaveApplied || st.CannotResume && received) {
 			c.StopAfterFailure(ctx, s, err)
 			return s, err
 		}

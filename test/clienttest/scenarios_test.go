@@ -181,15 +181,18 @@ var scenarios = []scenario{
 		before := s.change(client.Touch, "document:plan#viewer@user:ben")
 		s.store(tuples...)
 		s.change(client.Delete, "document:plan#viewer@user:ben")
-		for command, want := range map[string]string{
-			"objects ann": strings.Join(ids, " "), "watch " + before + " 2": "+4000 -0, +0 -1",
-			"remove user ann dry": "deleted=" + strings.Join(ids, ",") + " kept= TOKEN",
-		} {
+		for command, want := range map[string]string{"objects ann": strings.Join(ids, " "), "watch " + before + " 2": "+4000 -0, +0 -1"} {
 			wasCut := s.proxy.CutAfter(200_000)
 			s.want(command, want)
 			if !wasCut() {
 				s.t.Errorf("%s: got a short response, want one that is cut", command)
 			}
+		}
+		// A dry run is retried until its first message has arrived.
+		wasCut := s.proxy.CutAfter(2000)
+		s.want("remove user ann dry", "deleted="+strings.Join(ids, ",")+" kept= TOKEN")
+		if !wasCut() {
+			s.t.Error("got a complete response to the dry run, want one that is cut")
 		}
 	}},
 	{"ALostResponseIsAnUnknownOutcome", func(s *session) {
@@ -304,6 +307,7 @@ var httpScenarios = []scenario{
 			{200, `{"result": {"deleted": [], "kept": [], "token": ""}}` + "\n", "remove document plan safe", "error UNKNOWN_OUTCOME"},
 			{200, "", "remove user eve safe", "error UNKNOWN_OUTCOME"},
 			{200, "", "remove user eve dry", "error"},
+			{200, `{"result": {"deleted": [], "kept": [], "token": ""}}` + "\n{", "remove user eve dry", "error"},
 			{200, "{}\n", "purge plan", "error UNKNOWN_OUTCOME"},
 		} {
 			server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

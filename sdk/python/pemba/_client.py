@@ -409,16 +409,8 @@ class AsyncClient:
         request = {"object": codec.encode_object(object), "allowAccessGain": allow_access_gain, "dryRun": dry_run}
         repeat: Repeat = "until_timeout" if dry_run else "once"
         call = self._call("TupleService/DeleteObject", tenant, headers, reason=reason, timeout=self._timeout or _REVIEW_TIMEOUT, repeat=repeat)
-        parts: list[Any] = []
-
-        def start() -> dict[str, Any]:
-            # A dry run starts from the beginning after a failure.
-            parts.clear()
-            return request | {"tenant": call.tenant}
-
         try:
-            async for part in self._transport.stream(call, start, resumes=dry_run):
-                parts.append(part)
+            parts: list[Any] = [part async for part in self._transport.stream(call, lambda: request | {"tenant": call.tenant}, resumes=False)]
             if not parts or not parts[-1].get("token"):
                 raise ended_early()
         except PembaError as error:

@@ -399,13 +399,8 @@ export class Client {
     const timeoutMs = options.timeoutMs ?? this.#timeoutMs ?? REVIEW_TIMEOUT_MS;
     const call: Call = { ...this.#call("TupleService/DeleteObject", { ...options, timeoutMs }, reason), repeat: dryRun ? undefined : "once" };
     try {
-      let parts: wire.DeleteObjectResponse[] = [];
-      // A dry run starts from the beginning after a failure.
-      const start = () => {
-        parts = [];
-        return { ...request, tenant: call.tenant };
-      };
-      for await (const part of this.#transport.stream<wire.DeleteObjectResponse>(call, dryRun ? start : start())) parts.push(part);
+      const parts: wire.DeleteObjectResponse[] = [];
+      for await (const part of this.#transport.stream<wire.DeleteObjectResponse>(call, { ...request, tenant: call.tenant })) parts.push(part);
       const token = parts.at(-1)?.token;
       if (!token) throw endedEarly();
       this.#tokens?.record(call.tenant, token);
