@@ -154,7 +154,7 @@ function Exceptions({ wildcard, idPrefix, askOf }: { wildcard: Row; idPrefix: st
   if (!ids.length) return null;
   const shown = [...ids.filter((id) => id.startsWith(idPrefix)), ...ids.filter((id) => !id.startsWith(idPrefix))].slice(0, shownExceptions);
   return (
-    <div className="muted">
+    <div className="muted exceptions">
       except{" "}
       {shown.map((id, i) => (
         <Fragment key={id}>
