@@ -2,6 +2,8 @@ package guard
 
 import (
 	"context"
+	"net/http"
+	"reflect"
 	"slices"
 	"syscall"
 	"time"
@@ -25,6 +27,16 @@ const (
 	// minStallAtShutdown is how long a write may block during shutdown before its connection is closed.
 	minStallAtShutdown = time.Second
 )
+
+// httpHeaderBytes returns the limit on the header size of an HTTP request. It includes maxTokenBytes only if
+// net/http also limits the number of headers, as it does in Go 1.27.3. Otherwise an anonymous client could fill
+// that space with tiny headers, each of which takes far more memory than it took to send.
+func httpHeaderBytes(maxTokenBytes int) int {
+	if _, limitsCount := reflect.TypeFor[http.Server]().FieldByName("MaxHeaderValueCount"); !limitsCount {
+		return maxHeaderBytes
+	}
+	return maxHeaderBytes + maxTokenBytes
+}
 
 // admitHeaders enforces the limits on the headers of a gRPC call as soon as they have arrived. It runs in the
 // goroutine that reads from the connection.

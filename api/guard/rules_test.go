@@ -8,10 +8,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"go/version"
 	"io"
 	"net"
 	"net/http"
 	"net/url"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -380,6 +382,36 @@ func TestHTTP_BadRequests(t *testing.T) {
 		}
 		if got := get(21 << 10); got.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
 			t.Errorf("headers of 21 KiB: got status %d, want 431", got.StatusCode)
+		}
+	})
+}
+
+// The space for a long token must not admit thousands of headers, whichever Go version built the server.
+func TestHTTP_SpaceForTokensAdmitsNoFloodOfHeaders(t *testing.T) {
+	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey), MaxTokenBytes: 128 << 10}, nil, func(t *testing.T, s *fixture) {
+		status := func(header http.Header) int {
+			t.Helper()
+			r, err := http.NewRequest("GET", s.url+"/none", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Header = header
+			got, err := s.http.Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got.Body.Close()
+			return got.StatusCode
+		}
+		if got := status(http.Header{"X": slices.Repeat([]string{"x"}, 4000)}); got != http.StatusRequestHeaderFieldsTooLarge {
+			t.Errorf("4,000 headers: got status %d, want 431", got)
+		}
+		tokenBytes := 15 << 10
+		if version.Compare(runtime.Version(), "go1.27.3") >= 0 {
+			tokenBytes = 128 << 10
+		}
+		if got := status(http.Header{"Authorization": {"Bearer " + strings.Repeat("x", tokenBytes)}}); got != http.StatusNotFound {
+			t.Errorf("a token of %d bytes: got status %d, want 404", tokenBytes, got)
 		}
 	})
 }

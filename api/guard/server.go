@@ -128,7 +128,7 @@ func New(c Config) *Server {
 		ReadTimeout:       c.MaxStall,
 		WriteTimeout:      2 * c.MaxStall, // includes the time to read the body and compute the response
 		IdleTimeout:       keepaliveTime,
-		MaxHeaderBytes:    maxHeaderBytes + c.MaxTokenBytes - 4<<10, // net/http reads 4 to 8 KiB more
+		MaxHeaderBytes:    httpHeaderBytes(c.MaxTokenBytes) - 4<<10, // net/http reads 4 to 8 KiB more
 		ErrorLog:          slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
 		// The type assertions below cannot fail, because every connection comes from s.port.
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
