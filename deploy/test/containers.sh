@@ -6,8 +6,8 @@ cd "$WORK"
 ln -s "$DIST" dist
 cp "$REPOSITORY/examples/docs.yaml" policy.yaml
 
-# run_guide PAGE TEXT runs the documented commands with the version under test. The lab has no sudo, and needs none.
-run_guide() { run_docs "$1" "$2" 's/0\.1\.0/0.0.2/g; s/^sudo //'; }
+# run_guide PAGE TEXT runs the documented commands with the version under test.
+run_guide() { run_docs "$1" "$2" 's/0\.1\.0/0.0.2/g'; }
 
 # stop CONTAINER expects a clean exit.
 stop() {
@@ -15,7 +15,7 @@ stop() {
 	expect 0 docker inspect --format '{{.State.ExitCode}}' "$1"
 }
 
-skopeo copy --quiet --all oci-archive:dist/pemba_0.0.2.oci.tar docker://$IMAGE
+run_guide start/install.md "skopeo copy" >/dev/null
 
 # A test node accepts any key.
 container=$(run_guide guides/testing.md "docker run")

@@ -11,16 +11,16 @@ build_postgres_image() {
 	cp --parents --dereference "${programs[@]}" $(ldd "${programs[@]}" | grep -oP '\s\K/\S+' | sort -u) "$root"
 	cp --parents --recursive /usr/share/postgresql /usr/share/zoneinfo/{UTC,Etc} "$root"
 	echo postgres:x:999:999::/:/bin/sh >"$root/etc/passwd"
-	tar -c -C "$root" . | podman import -q -c "ENV PATH=$bin:/bin" - "$DRILL_POSTGRES_IMAGE" >/dev/null
-	podman push -q "$DRILL_POSTGRES_IMAGE"
+	tar -c -C "$root" . | docker import -q -c "ENV PATH=$bin:/bin" - "$DRILL_POSTGRES_IMAGE" >/dev/null
+	docker push -q "$DRILL_POSTGRES_IMAGE"
 	rm -r "$root"
 }
 
 # import_image ARCHIVE does on each machine what "kind load image-archive" does on each node.
 import_image() {
-	local socket
-	for socket in "$LAB"/m*/run/containerd/containerd.sock; do
-		ctr --address "$socket" --namespace k8s.io images import --all-platforms --digests "$1" || return
+	local machine
+	for machine in "$LAB"/m[0-9]; do
+		sudo "$(command -v ctr)" --address "$machine/run/containerd/containerd.sock" --namespace k8s.io images import --all-platforms --digests "$1" || return
 	done
 }
 

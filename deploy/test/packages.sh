@@ -5,6 +5,9 @@
 # inside COMMAND... runs a command in the chroot.
 inside() { chroot "$root" /usr/bin/env PATH=/usr/sbin:/usr/bin "$@"; }
 
+# pemba runs the installed CLI as an ordinary user.
+pemba() { chroot --userspec nobody:nogroup "$root" /usr/bin/env -i /usr/bin/pemba "$@"; }
+
 # serve starts the command of the systemd unit, as the user that the unit names.
 serve() {
 	chroot --userspec pemba:pemba "$root" $(sed -n 's/^ExecStart=//p' "$root/usr/lib/systemd/system/pemba.service") "$@" >>"$WORK/node.log" 2>&1 &
@@ -35,7 +38,7 @@ for format in deb rpm; do
 	${format}_install "$DIST"/*.$format >>"$WORK/$format.log" 2>&1
 	grep -q history-retention "$root/etc/pemba/pemba.yaml"
 	expect enabled inside systemctl is-enabled pemba
-	inside pemba version | grep -F 'v0.0.2 (commit 0123abc,'
+	pemba version | grep -F 'v0.0.2 (commit 0123abc,'
 	kill $! && wait $!
 	serve
 	check_node

@@ -4,6 +4,7 @@ Usage: publish.py build DIRECTORY
        lab.sh publish.py publish DIRECTORY
 
 The first command builds the artifacts, which needs the network. The second publishes them in the lab, which has none.
+Both must run as an ordinary user, as GitHub's jobs do.
 """
 
 import contextlib
@@ -70,9 +71,8 @@ def install_command(prefix):
 
 
 def make_clone(clone):
-    """Commits the working tree to a new repository, without a license."""
-    clone.mkdir(parents=True)
-    sh('git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -x -C "$CLONE"', ROOT, CLONE=str(clone))
+    """Commits the sources to a new repository, without a license."""
+    shutil.copytree(ROOT, clone, symlinks=True)
     sh("""rm -f LICENSE deploy/spdx-license.txt
         git init -q -b main
         git config user.name test
@@ -129,24 +129,27 @@ def build(work):
         announce(f"build {tag}")
         tag_release(clone, tag)
         workflow_run(work, tag).build(clone, "linux/amd64 linux/arm64" if tag == BACKPORT else host)
-    build_go_client(work, clone)
+    install_go_modules(work, clone)
     announce(f"build {FIRST} in a fork")
     workflow_run(work, FIRST, FORK).build(clone, host)
 
 
-def build_go_client(work, clone):
-    """Builds an application with the modules that "make pin-modules" wrote last."""
-    announce("go get")
+def install_go_modules(work, clone):
+    """Installs pemba and builds an application, with the modules that "make pin-modules" wrote last."""
+    announce("go install and go get")
     application = work / "go"
     application.mkdir()
     shutil.copy(ROOT / "deploy/test/testdata/check.go", application)
     # A separate module cache keeps the rehearsal's versions out of the machine's cache, which serves as a proxy.
     sh(f"""export GOPROXY=file://{clone}/bin/proxy,file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)
-        export GOMODCACHE={work}/modules GOSUMDB=off GOFLAGS="-modcacherw $(go env GOFLAGS)"
+        export GOMODCACHE={work}/modules GOFLAGS="-modcacherw $(go env GOFLAGS)"
+        export GOBIN=$PWD GONOSUMDB=github.com/{UPSTREAM}
+        {install_command("GOTOOLCHAIN")}
         go mod init example.com/application
         {install_command("go get")}
         go build -o check .
         cp "$GOMODCACHE/github.com/{UPSTREAM}/client@{NEWEST}/LICENSE" .""", application)
+    assert NEWEST in sh("./pemba version", application)
     assert "replace" not in (application / "go.mod").read_text()
     expect((application / "LICENSE").read_text().strip(), LICENSE)
 
@@ -266,7 +269,7 @@ def check_licenses(run):
         f"tar -xOf {linux}.tar.gz {linux}/LICENSE",
         f"dpkg-deb --fsys-tarfile {linux}.deb | tar -xO ./usr/share/doc/pemba/copyright",
         f"rpm2archive - <{linux}.rpm | tar -xzO ./usr/share/licenses/pemba/LICENSE",
-        f"podman cp $(podman create --quiet {IMAGE}):/usr/share/doc/pemba/LICENSE - | tar -xO",
+        f"docker cp $(docker create --quiet {IMAGE}):/usr/share/doc/pemba/LICENSE - | tar -xO",
         f"tar -xOf pemba-{version}.tgz pemba/LICENSE",
         "tar -xOf pemba-authz-*.tgz package/LICENSE",
         f"{wheel}/licenses/LICENSE",
@@ -366,6 +369,7 @@ def publish(work):
 
 
 if __name__ == "__main__":
+    assert os.geteuid() != 0, "run this as an ordinary user, because root would hide permission errors"
     match sys.argv[1:]:
         case ["build", directory]:
             build(Path(directory).resolve())

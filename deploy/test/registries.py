@@ -23,6 +23,7 @@ from urllib.parse import parse_qs, urlsplit
 from actions import TOKEN
 
 LAB = Path(os.environ.get("LAB", ""))
+STATE = Path("/var/tmp")
 ADDRESS = "10.77.0.2"
 NPM_HOST = "npm.example.com"
 HOSTS = ["ghcr.io", NPM_HOST, "pypi.org", "upload.pypi.org", "api.github.com", "uploads.github.com"]
@@ -40,8 +41,8 @@ def issue_certificate(stem, names):
 
 
 def start_verdaccio():
-    config = LAB / "verdaccio.yaml"
-    config.write_text(json.dumps({"storage": str(LAB / "npm"), "packages": {"**": {"access": "$all", "publish": "$all"}}, "web": {"enable": False}}))
+    config = STATE / "verdaccio.yaml"
+    config.write_text(json.dumps({"storage": str(STATE / "npm"), "packages": {"**": {"access": "$all", "publish": "$all"}}, "web": {"enable": False}}))
     with open(LAB / "log/verdaccio.log", "w") as log:
         process = subprocess.Popen(["verdaccio", "--config", config, "--listen", f"127.0.0.1:{VERDACCIO_PORT}"], stdout=log, stderr=log)
     while subprocess.run(["curl", "--silent", f"127.0.0.1:{VERDACCIO_PORT}/-/ping"], capture_output=True).returncode != 0:
@@ -51,18 +52,18 @@ def start_verdaccio():
 
 class Registries(ThreadingHTTPServer):
     def __init__(self):
-        subprocess.run(["ip", "address", "add", f"{ADDRESS}/24", "dev", "lab"], check=True)
-        with open("/etc/hosts", "a") as hosts:
-            print(ADDRESS, *HOSTS, file=hosts)
+        subprocess.run(["sudo", "sh", "-ec", f"""ip address add {ADDRESS}/24 dev lab
+            sysctl -qw net.ipv4.ip_unprivileged_port_start=443
+            echo {ADDRESS} {" ".join(HOSTS)} >>/etc/hosts"""], check=True)
         ca = str(LAB / "lab.crt")
         os.environ.update(NODE_EXTRA_CA_CERTS=ca, REQUESTS_CA_BUNDLE=ca, PIP_CERT=ca)
         os.environ.update(npm_config_registry=f"https://{NPM_HOST}/", npm_config_fetch_retries="0", npm_config_update_notifier="false")
         start_verdaccio()
 
         super().__init__((ADDRESS, 443), Handler)
-        issue_certificate(LAB / "registries", HOSTS)
+        issue_certificate(STATE / "registries", HOSTS)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        context.load_cert_chain(LAB / "registries.crt", LAB / "registries.key")
+        context.load_cert_chain(STATE / "registries.crt", STATE / "registries.key")
         self.socket = context.wrap_socket(self.socket, server_side=True)
 
         self.job = {}  # the running job, whose permissions and environment apply to TOKEN

@@ -47,13 +47,36 @@ for part in $PARTS; do
 	esac
 done
 
+# The user nobody must be able to read the releases.
+umask 022
 work=$(mktemp -d)
+chmod 755 "$work"
 trap 'jobs -pr | xargs --no-run-if-empty kill; wait; rm -rf "$work"' EXIT
 export ARCH=$(go env GOARCH) DIST=$work/dist OLD=$work/old DEBIAN=$PWD/bin/debian.tar
 release() { "$tool" -version "$1" -commit 0123abc -platforms "linux/$ARCH" -time 1700000000 -out "$2" >/dev/null; }
 release v0.0.2 "$DIST"
 tar -xzf "$DIST/pemba_0.0.2_linux_$ARCH.tar.gz" -C "$work" --strip-components 1
 PATH=$work:$PATH
+
+# copy_sources DIR copies the working tree, without the files that git ignores.
+copy_sources() {
+	mkdir "$1"
+	git ls-files -z --cached --others --exclude-standard | tar -c --null --ignore-failed-read -T - | tar -xm --no-same-owner -C "$1"
+	chmod -R a+rX "$1"
+}
+
+# The user nobody may be unable to read the repository, so its tests run in this copy.
+sources=$work/sources
+copy_sources "$sources"
+
+# as_nobody COMMAND... runs a command as an ordinary user with empty caches, who uses the caller's Go version and package sources.
+as_nobody() {
+	chown nobody "$WORK"
+	install -d -o nobody "$WORK/home"
+	setpriv --reuid nobody --regid nogroup --clear-groups env --chdir "$sources" -u GOCACHE -u GOMODCACHE -u GOPATH -u GOROOT -u XDG_CACHE_HOME \
+		-u XDG_CONFIG_HOME HOME="$WORK/home" GOTOOLCHAIN="$(go env GOVERSION)" GOPROXY="$(go env GOPROXY)" GOSUMDB="$(go env GOSUMDB)" \
+		npm_config_registry="$(npm config get registry)" "$@"
+}
 
 # release_old builds the version that the tests upgrade from.
 release_old() { [ -d "$OLD" ] || release v0.0.2-rc.1 "$OLD"; }
@@ -70,19 +93,19 @@ supervised() {
 }
 
 # in_lab MACHINES COMMAND... runs a test in the lab.
-in_lab() { MACHINES=$1 supervised deploy/test/lab.sh env DIST="$DIST" OLD="$OLD" DRILLS="${DRILLS:-}" WORK=/var/tmp "${@:2}"; }
+in_lab() { MACHINES=$1 supervised deploy/test/lab.sh env --chdir "$sources" DIST="$DIST" OLD="$OLD" DRILLS="${DRILLS:-}" WORK=/var/tmp "${@:2}"; }
 
 for part in $PARTS; do
 	echo "== $part"
 	start=$SECONDS
 	export WORK=$(mktemp -d -p "$work")
+	chmod 755 "$WORK"
 	case $part in
 	workflows) actionlint .github/workflows/*.yml ;;
 	reproducible)
 		(cd "$DIST" && sha256sum --check --quiet SHA256SUMS)
 		grep -q ' pemba-0.0.2.vsix$' "$DIST/SHA256SUMS" || { echo "$0: the release lacks the VS Code extension" >&2; exit 1; }
-		mkdir "$work/copy"
-		git ls-files -z --cached --others --exclude-standard | tar -c --null -T - | tar -xm -C "$work/copy"
+		copy_sources "$work/copy"
 		(cd "$work/copy" && umask 077 && TZ=Asia/Tokyo release v0.0.2 "$work/again")
 		diff "$DIST/SHA256SUMS" "$work/again/SHA256SUMS"
 		;;
@@ -105,7 +128,7 @@ for part in $PARTS; do
 		fi
 		;;
 	publish)
-		/usr/bin/python3 -B deploy/test/publish.py build "$WORK"
+		as_nobody /usr/bin/python3 -B deploy/test/publish.py build "$WORK"
 		in_lab 1 /usr/bin/python3 -B deploy/test/publish.py publish "$WORK"
 		;;
 	esac
