@@ -1,5 +1,5 @@
 # The image of "make release" without the license notices, for those who build with Docker or Buildah: docker build -t pemba .
-FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26-trixie AS build
+FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.27-trixie AS build
 WORKDIR /src
 COPY . .
 ARG TARGETARCH

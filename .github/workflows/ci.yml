@@ -11,7 +11,7 @@ jobs:
     runs-on: ubuntu-latest
     # .ci/run installs Debian's packages.
     container:
-      image: golang:1.26-trixie
+      image: golang:1.27-trixie
       # The fault tests create network namespaces and mount loop devices.
       options: --privileged --volume /dev:/dev
     timeout-minutes: 60

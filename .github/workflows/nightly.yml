@@ -11,7 +11,7 @@ jobs:
     name: make ${{ matrix.target }}
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-trixie
+      image: golang:1.27-trixie
       # The fault tests create network namespaces and mount loop devices.
       options: --privileged --volume /dev:/dev
     timeout-minutes: 180
@@ -25,7 +25,7 @@ jobs:
           - sim TIME=30m
           - sim-cluster TIME=10m
           - fuzz FUZZTIME=1m
-          - vulncheck
+          - vulncheck VULNDB=https://vuln.go.dev
           - rehearsal
           - upgrade-test
           - integration ONLY=alerts

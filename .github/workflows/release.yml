@@ -29,7 +29,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           check-latest: true
           cache: false
       - uses: actions/setup-node@v5
@@ -68,7 +68,7 @@ jobs:
           previous=$(git tag --list 'v*' --merged HEAD --no-contains HEAD --sort=-creatordate | sed -n 1p)
           if [ -n "$previous" ]; then make upgrade-test FROM="$previous"; else echo "there is no earlier tag"; fi
       - name: Scan for vulnerabilities
-        run: make vulncheck
+        run: make vulncheck VULNDB=https://vuln.go.dev
       # A commit may have two tags, such as v1.0.0-rc.1 and v1.0.0, and "git describe" may choose the wrong one.
       - if: github.ref_type == 'tag'
         run: echo "VERSION=$GITHUB_REF_NAME" >>"$GITHUB_ENV"

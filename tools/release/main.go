@@ -61,6 +61,9 @@ func main() {
 	if *repository != "" && !repositoryPattern.MatchString(*repository) {
 		log.Fatalf("repository %q: expected an OWNER/NAME that is valid as an image name, such as %s", *repository, upstream)
 	}
+	if err := requireToolchain(); err != nil {
+		log.Fatal(err)
+	}
 	license, err := readLicense()
 	if err != nil {
 		log.Fatal(err)

@@ -2,6 +2,8 @@ package lint
 
 import (
 	"go/ast"
+	"io/fs"
+	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -67,6 +69,41 @@ func TestWorkflow_RunsEachNightlySuite(t *testing.T) {
 	for suite := range strings.FieldsSeq(suites) {
 		if !strings.Contains(workflow, "- integration ONLY="+suite+"\n") {
 			t.Errorf("nightly.yml has no job for the integration suite %q", suite)
+		}
+	}
+}
+
+// The toolchain in go.work is the Go version that we ship. Every other mention of a toolchain must agree with it.
+func TestToolchain_IsTheSameEverywhere(t *testing.T) {
+	directive := regexp.MustCompile(`(?m)^toolchain go((1\.\d+)\.\d+)$`).FindStringSubmatch(read(t, "go.work"))
+	if directive == nil {
+		t.Fatal("go.work has no toolchain line")
+	}
+	line, release, minor := directive[0], directive[1], directive[2]
+	mention := regexp.MustCompile(`(?:GOTOOLCHAIN=go|golang:|go-version: ")([\d.]*\d)`)
+	check := func(file string) {
+		switch name := path.Base(file); {
+		case name == "go.work" && !strings.Contains(read(t, file), line+"\n"):
+			t.Errorf("%s lacks the line %q", file, line)
+		case name == "go.mod" && strings.Contains(read(t, file), "\ntoolchain "):
+			t.Errorf("%s has a toolchain line, which belongs in go.work", file)
+		case name == "Dockerfile" || path.Ext(name) == ".md" || path.Ext(name) == ".yml":
+			for _, match := range mention.FindAllStringSubmatch(read(t, file), -1) {
+				if match[1] != release && match[1] != minor {
+					t.Errorf("%s has %q, but go.work has %q", file, match[0], line)
+				}
+			}
+		}
+	}
+	sources(t, check)
+	// sources skips these directories.
+	for _, pattern := range []string{"tools/*/go.*", ".github/workflows/*"} {
+		files, err := fs.Glob(os.DirFS(root), pattern)
+		if len(files) == 0 {
+			t.Fatalf("no file matches %s: %v", pattern, err)
+		}
+		for _, file := range files {
+			check(file)
 		}
 	}
 }
