@@ -38,6 +38,19 @@ func httpHeaderBytes(maxTokenBytes int) int {
 	return maxHeaderBytes + maxTokenBytes
 }
 
+// rejectLongURLs returns a handler that keeps the space for tokens from being used for the method, host or URL.
+// Redirects and error messages hold several escaped copies of these, even for an anonymous request.
+func rejectLongURLs(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if len(r.Method)+len(r.Host)+len(r.RequestURI) > maxHeaderBytes {
+			w.Header().Set("Connection", "close")
+			http.Error(w, "the method and URL exceed the limit of 16 KiB", http.StatusRequestURITooLong)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
 // admitHeaders enforces the limits on the headers of a gRPC call as soon as they have arrived. It runs in the
 // goroutine that reads from the connection.
 func (s *Server) admitHeaders(ctx context.Context, call *tap.Info) (context.Context, error) {

@@ -386,16 +386,17 @@ func TestHTTP_BadRequests(t *testing.T) {
 	})
 }
 
-// The space for a long token must not admit thousands of headers, whichever Go version built the server.
-func TestHTTP_SpaceForTokensAdmitsNoFloodOfHeaders(t *testing.T) {
+// The space for a long token must admit nothing that takes far more memory than a token, whichever Go version
+// built the server.
+func TestHTTP_SpaceForTokensCannotBeAbused(t *testing.T) {
 	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey), MaxTokenBytes: 128 << 10}, nil, func(t *testing.T, s *fixture) {
-		status := func(header http.Header) int {
+		status := func(change func(*http.Request)) int {
 			t.Helper()
 			r, err := http.NewRequest("GET", s.url+"/none", nil)
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.Header = header
+			change(r)
 			got, err := s.http.Do(r)
 			if err != nil {
 				t.Fatal(err)
@@ -403,15 +404,24 @@ func TestHTTP_SpaceForTokensAdmitsNoFloodOfHeaders(t *testing.T) {
 			got.Body.Close()
 			return got.StatusCode
 		}
-		if got := status(http.Header{"X": slices.Repeat([]string{"x"}, 4000)}); got != http.StatusRequestHeaderFieldsTooLarge {
-			t.Errorf("4,000 headers: got status %d, want 431", got)
+		long := strings.Repeat("x", 21<<10)
+		for name, change := range map[string]func(*http.Request){
+			"4,000 headers": func(r *http.Request) { r.Header["X"] = slices.Repeat([]string{"x"}, 4000) },
+			"a long method": func(r *http.Request) { r.Method = long },
+			"a long host":   func(r *http.Request) { r.Host = long },
+			"a long path":   func(r *http.Request) { r.URL.Path += long },
+			"a long query":  func(r *http.Request) { r.URL.RawQuery = long },
+		} {
+			if got := status(change); got != http.StatusRequestURITooLong && got != http.StatusRequestHeaderFieldsTooLarge {
+				t.Errorf("%s: got status %d, want 414 or 431", name, got)
+			}
 		}
-		tokenBytes := 15 << 10
+		token := strings.Repeat("x", 15<<10)
 		if version.Compare(runtime.Version(), "go1.27.3") >= 0 {
-			tokenBytes = 128 << 10
+			token = strings.Repeat("x", 128<<10)
 		}
-		if got := status(http.Header{"Authorization": {"Bearer " + strings.Repeat("x", tokenBytes)}}); got != http.StatusNotFound {
-			t.Errorf("a token of %d bytes: got status %d, want 404", tokenBytes, got)
+		if got := status(func(r *http.Request) { r.Header.Set("Authorization", "Bearer "+token) }); got != http.StatusNotFound {
+			t.Errorf("a token of %d bytes: got status %d, want 404", len(token), got)
 		}
 	})
 }

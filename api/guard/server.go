@@ -123,7 +123,7 @@ func New(c Config) *Server {
 		grpc.InTapHandle(s.admitHeaders),
 	)
 	s.http = &http.Server{
-		Handler:           s.port.renewHTTP(s.port.rejectGRPC(s.paths)),
+		Handler:           s.port.renewHTTP(s.port.rejectGRPC(rejectLongURLs(s.paths))),
 		ReadHeaderTimeout: connectTimeout,
 		ReadTimeout:       c.MaxStall,
 		WriteTimeout:      2 * c.MaxStall, // includes the time to read the body and compute the response
