@@ -69,3 +69,18 @@ jobs:
         with:
           name: fuzz-inputs
           path: "**/testdata/fuzz/"
+  # Every other job uses the Go version that we ship. This one uses the oldest that go.mod allows.
+  oldest-go:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    env:
+      GOTOOLCHAIN: local
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+          cache: false
+      - run: make test

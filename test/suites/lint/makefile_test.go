@@ -80,7 +80,7 @@ func TestToolchain_IsTheSameEverywhere(t *testing.T) {
 		t.Fatal("go.work has no toolchain line")
 	}
 	line, release, minor := directive[0], directive[1], directive[2]
-	mention := regexp.MustCompile(`(?:GOTOOLCHAIN=go|golang:|go-version: ")([\d.]*\d)`)
+	mention := regexp.MustCompile(`(?:GOTOOLCHAIN=go|golang:|go-version: "|(?:downloads|requires) Go )([\d.]*\d)`)
 	check := func(file string) {
 		switch name := path.Base(file); {
 		case name == "go.work" && !strings.Contains(read(t, file), line+"\n"):
