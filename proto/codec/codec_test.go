@@ -188,15 +188,16 @@ func typical() []proto.Message {
 // typicalAuthorize returns a realistic Authorize request and its response.
 func typicalAuthorize() (*iampb.AuthorizeRequest, *iampb.AuthorizeResponse) {
 	who := &iampb.Subject{Type: "serviceAccount", Id: "aje0123456789abcdefg"}
-	return &iampb.AuthorizeRequest{
-			Identity: &iampb.AuthorizeRequest_IamToken{IamToken: strings.Repeat("t", 300)}, Permission: "compute.instances.start",
-			ResourcePath: []*iampb.Resource{{Kind: "compute.instance", Id: "epd0123456789abcdefg"}, {Kind: "resource-manager.folder", Id: "b1g0123456789abcdefg"}},
-		}, &iampb.AuthorizeResponse{
-			Decision: pb.Decision_DECISION_ALLOWED, ConsistencyToken: strings.Repeat("t", 40),
-			Caller: &iampb.Caller{
-				Subject: who, KeyId: "ajk0123456789abcdefg", TokenId: "ajt0123456789abcdefg", ExpireTime: &timestamppb.Timestamp{Seconds: 1_800_000_000},
-			},
-		}
+	request := &iampb.AuthorizeRequest{
+		Identity: &iampb.AuthorizeRequest_IamToken{IamToken: strings.Repeat("t", 300)}, Permission: "compute.instances.start",
+		ResourcePath: []*iampb.Resource{{Kind: "compute.instance", Id: "epd0123456789abcdefg"}, {Kind: "resource-manager.folder", Id: "b1g0123456789abcdefg"}},
+	}
+	return request, &iampb.AuthorizeResponse{
+		Decision: pb.Decision_DECISION_ALLOWED, ConsistencyToken: strings.Repeat("t", 40),
+		Caller: &iampb.Caller{
+			Subject: who, KeyId: "ajk0123456789abcdefg", TokenId: "ajt0123456789abcdefg", ExpireTime: &timestamppb.Timestamp{Seconds: 1_800_000_000},
+		},
+	}
 }
 
 // For every input, the codec must produce the same message and the same error as the protobuf library.
