@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
@@ -28,6 +29,10 @@ var algorithms = []jose.SignatureAlgorithm{
 // MaxToken is the maximum size of a token in bytes. It is large enough for 1,000 groups with names of 90
 // bytes each.
 const MaxToken = 128 << 10
+
+// maxTokenHeader is the maximum size of a token's encoded header in bytes. It leaves room for a chain of
+// certificates. The header is decoded before the signature is verified, and can then take 80 times its size.
+const maxTokenHeader = 12 << 10
 
 // An Error describes why a token was rejected.
 type Error struct {
@@ -128,10 +133,7 @@ func (v *Verifier) VerifyWithKeys(ctx context.Context, issuer, keySetURL string,
 
 // verify checks the signature of a token with the keys from src, and then its standard claims.
 func (v *Verifier) verify(ctx context.Context, src source, issuer, token string, checkAudience func(*Claims) error) (*Claims, error) {
-	if len(token) > MaxToken {
-		return nil, &Error{Err: fmt.Errorf("it has %d bytes, at most %d are allowed", len(token), MaxToken)}
-	}
-	t, err := jwt.ParseSigned(token, algorithms)
+	t, err := parse(token)
 	if err != nil {
 		return nil, &Error{Err: err}
 	}
@@ -162,13 +164,21 @@ func (v *Verifier) verify(ctx context.Context, src source, issuer, token string,
 	return c, nil
 }
 
+// parse decodes a token without verifying it.
+func parse(token string) (*jwt.JSONWebToken, error) {
+	if len(token) > MaxToken {
+		return nil, fmt.Errorf("it has %d bytes, at most %d are allowed", len(token), MaxToken)
+	}
+	if size := strings.IndexByte(token, '.'); size > maxTokenHeader {
+		return nil, fmt.Errorf("its header has %d bytes, at most %d are allowed", size, maxTokenHeader)
+	}
+	return jwt.ParseSigned(token, algorithms)
+}
+
 // UnverifiedIssuer returns the issuer that a token names, or "" if the token cannot be parsed.
 // Anybody can name any issuer, so use the result only to choose how to verify the token.
 func UnverifiedIssuer(token string) string {
-	if len(token) > MaxToken {
-		return ""
-	}
-	t, err := jwt.ParseSigned(token, algorithms)
+	t, err := parse(token)
 	if err != nil {
 		return ""
 	}

@@ -125,6 +125,17 @@ func newVerifier(c *clock) *Verifier {
 	return New(Config{AllowHosts: []string{"127.0.0.1"}, Now: c.now})
 }
 
+// The header is decoded before the signature is verified, so its limit is much lower than the token's.
+func TestParse_LimitsTheHeader(t *testing.T) {
+	key, _ := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	for size, want := range map[int]bool{8 << 10: true, 10 << 10: false} {
+		token := sign(t, jose.ES256, key, strings.Repeat("k", size), map[string]any{"name": strings.Repeat("n", 64<<10)})
+		if _, err := parse(token); (err == nil) != want {
+			t.Errorf("a key ID of %d bytes: got the error %v, want accepted = %t", size, err, want)
+		}
+	}
+}
+
 func TestVerify_AcceptsValidTokensOnly(t *testing.T) {
 	p, other, v := newProvider(t), newProvider(t), newVerifier(new(clock))
 	claims, err := v.Verify(t.Context(), p.URL, []string{"cli", "app"}, p.token(t, "k1", nil))
