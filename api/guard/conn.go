@@ -47,6 +47,9 @@ type conn struct {
 	// pendingCallBytes estimates the memory used by the gRPC calls that have started since awaitWrite was
 	// last called. Only the goroutine that reads from the connection uses it.
 	pendingCallBytes int
+	// unseenCallBytes is the size of those headers of the latest gRPC call that admitHeaders has not seen. See
+	// frameReader. Only the goroutine that reads from the connection uses it.
+	unseenCallBytes int
 
 	// owner is who the connection is charged to. This is the first authenticated caller that used the
 	// connection or, for a trusted proxy, proxiesOwner. It is nil while the connection is anonymous.

@@ -38,13 +38,14 @@ func httpHeaderBytes(maxTokenBytes int) int {
 	return maxHeaderBytes + maxTokenBytes
 }
 
-// rejectLongURLs returns a handler that keeps the space for tokens from being used for the method, host or URL.
-// Redirects and error messages hold several escaped copies of these, even for an anonymous request.
+// rejectLongURLs returns a handler that rejects a request whose method, host and URL together exceed
+// maxHeaderBytes. They must not use the extra space for tokens, because redirects and error messages hold
+// several escaped copies of them, even for an anonymous request.
 func rejectLongURLs(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if len(r.Method)+len(r.Host)+len(r.RequestURI) > maxHeaderBytes {
 			w.Header().Set("Connection", "close")
-			http.Error(w, "the method and URL exceed the limit of 16 KiB", http.StatusRequestURITooLong)
+			http.Error(w, "the method, host and URL together exceed 16 KiB", http.StatusRequestURITooLong)
 			return
 		}
 		next.ServeHTTP(w, r)
@@ -55,9 +56,11 @@ func rejectLongURLs(next http.Handler) http.Handler {
 // goroutine that reads from the connection.
 func (s *Server) admitHeaders(ctx context.Context, call *tap.Info) (context.Context, error) {
 	size := headerBytes(call.Header)
+	c := connOf(ctx)
+	// callBytes leaves room for the headers that gRPC does not pass on, such as the path.
+	c.unseenCallBytes = max(c.unseenCallBytes-size-callBytes, 0)
 	// Stop accepting new calls from a client that is not reading. gRPC keeps even a rejected call in memory
 	// until its status has been written, and no budget limits that memory.
-	c := connOf(ctx)
 	c.pendingCallBytes += callBytes + size
 	if c.pendingCallBytes > maxPendingCallBytes {
 		c.awaitWrite(s.stopping)

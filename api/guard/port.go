@@ -37,6 +37,8 @@ type port struct {
 	stopping context.Context
 	// maxAge is Config.MaxConnectionAge.
 	maxAge time.Duration
+	// maxHeaders limits the header size of a gRPC call, in bytes.
+	maxHeaders int
 
 	// wrongProtocol logs gRPC requests that arrive over HTTP/1.
 	wrongProtocol *rejectionLog
@@ -52,7 +54,7 @@ type port struct {
 func newPort(c Config, conns *connTable, stopping context.Context) *port {
 	return &port{
 		TransportCredentials: insecure.NewCredentials(), tls: c.TLS, conns: conns, http: make(chan net.Conn), stopping: stopping,
-		cas: c.ClientCAs, recheck: c.Recheck, log: c.Log, maxAge: c.MaxConnectionAge,
+		cas: c.ClientCAs, recheck: c.Recheck, log: c.Log, maxAge: c.MaxConnectionAge, maxHeaders: maxHeaderBytes + c.MaxTokenBytes,
 		wrongProtocol: newRejectionLog(c.Log, "rejected requests on the wrong protocol"),
 	}
 }
@@ -74,7 +76,7 @@ func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 		return nil, nil, err
 	}
 	if !isHTTP {
-		return &grpcConn{conn: c, port: p}, c, nil
+		return &grpcConn{conn: c, port: p, frames: newFrameReader(c, p.maxHeaders)}, c, nil
 	}
 	select {
 	case p.http <- c:

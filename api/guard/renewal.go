@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"net/http"
 	"sync"
@@ -45,10 +46,28 @@ func (p *port) renewHTTP(next http.Handler) http.Handler {
 type grpcConn struct {
 	*conn
 	port *port
+	// frames is nil once the connection has an owner. Only Read uses it.
+	frames *frameReader
 
 	mu sync.Mutex
 	// endDrain closes the connection. It is nil until the sending side has been shut down. Guarded by mu.
 	endDrain context.CancelFunc
+}
+
+// Read reads through c.frames for as long as the connection is anonymous.
+func (c *grpcConn) Read(b []byte) (int, error) {
+	if c.frames != nil && c.frames.pending.Len() == 0 && c.owner.Load() != nil {
+		c.frames = nil
+	}
+	if c.frames == nil {
+		return c.conn.Read(b)
+	}
+	n, err := c.frames.Read(b)
+	if errors.Is(err, errMalformedCalls) {
+		// Close would let an old connection drain, and keep the queued errors in memory.
+		c.raw.Close()
+	}
+	return n, err
 }
 
 func (c *grpcConn) Close() error {

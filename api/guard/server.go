@@ -110,7 +110,7 @@ func New(c Config) *Server {
 	s.grpc = grpc.NewServer(
 		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(connWindow),
-		grpc.MaxHeaderListSize(uint32(maxHeaderBytes+c.MaxTokenBytes)),
+		grpc.MaxHeaderListSize(uint32(s.port.maxHeaders)),
 		grpc.MaxConcurrentStreams(maxConnStreams),
 		grpc.ConnectionTimeout(connectTimeout),
 		// Without MaxConnectionAgeGrace, the streams of an old connection may stay open forever.

@@ -198,7 +198,7 @@ var libraryRules = []libraryRule{
 	{"github.com/jackc/pgx", []string{"internal/pgconnect", "pglog", "dbsync", "test", "examples"}},
 	{"golang.org/x/mod/semver", []string{"authz"}},
 	{"golang.org/x/mod", nil}, // packs the modules for a release, and reads go.mod in its test
-	{"golang.org/x/net", nil}, // decodes the HTTP/2 headers that the test proxy records
+	{"golang.org/x/net", []string{"api/guard", "test"}}, // decodes HTTP/2 frames, as it does for gRPC
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench", "internal/system/gc", "test"}},
 
 	{"github.com/openfga/go-sdk", nil},

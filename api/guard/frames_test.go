@@ -1,0 +1,131 @@
+package guard
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/net/http2"
+	"golang.org/x/net/http2/hpack"
+)
+
+// A frameClient writes HTTP/2 frames to a server. It ignores write errors, because the server may close the
+// connection at any time.
+type frameClient struct {
+	*http2.Framer
+	encoder *hpack.Encoder
+	block   bytes.Buffer
+	// nextStream is the ID of the next call.
+	nextStream uint32
+}
+
+func newFrameClient(t *testing.T, socket net.Conn) *frameClient {
+	t.Helper()
+	write(t, socket, http2Start)
+	c := &frameClient{Framer: http2.NewFramer(socket, socket), nextStream: 1}
+	c.encoder = hpack.NewEncoder(&c.block)
+	return c
+}
+
+// begin starts health checks without sending their requests. changes adds or replaces headers.
+func (c *frameClient) begin(calls int, changes map[string]string) {
+	headers := map[string]string{
+		":method": "POST", ":scheme": "http", ":authority": "localhost", ":path": "/grpc.health.v1.Health/Check",
+		"content-type": "application/grpc", "te": "trailers", "grpc-timeout": "60S", "grpc-encoding": "identity",
+	}
+	maps.Copy(headers, changes)
+	for range calls {
+		c.block.Reset()
+		// Sorting puts the pseudo-headers first.
+		for _, name := range slices.Sorted(maps.Keys(headers)) {
+			_ = c.encoder.WriteField(hpack.HeaderField{Name: name, Value: headers[name]})
+		}
+		_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: c.nextStream, BlockFragment: c.block.Bytes(), EndHeaders: true})
+		c.nextStream += 2
+	}
+}
+
+// await reads frames until one matches. It reports false if the server closes the connection first.
+func (c *frameClient) await(t *testing.T, matches func(http2.Frame) bool) bool {
+	t.Helper()
+	for {
+		frame, err := c.ReadFrame()
+		if errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatal("the server neither responded nor closed the connection")
+		}
+		if err != nil || matches(frame) {
+			return err == nil
+		}
+	}
+}
+
+// isOpen reports whether the server acknowledges a ping.
+func (c *frameClient) isOpen(t *testing.T) bool {
+	t.Helper()
+	_ = c.WritePing(false, [8]byte{})
+	return c.await(t, func(f http2.Frame) bool {
+		ping, ok := f.(*http2.PingFrame)
+		return ok && ping.IsAck()
+	})
+}
+
+func TestFrames_MalformedCallsCloseAnAnonymousConnection(t *testing.T) {
+	long := strings.Repeat("x", 3000)
+	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey)}, nil, func(t *testing.T, s *fixture) {
+		for name, test := range map[string]struct {
+			calls    int
+			headers  map[string]string
+			wantOpen bool
+		}{
+			"valid calls":              {100, nil, true},
+			"wrong keys":               {100, map[string]string{"authorization": "Bearer " + long}, true},
+			"a few browser requests":   {10, map[string]string{":method": "GET", "content-type": "text/html"}, true},
+			"an invalid content type":  {20, map[string]string{"content-type": "x"}, false},
+			"an invalid method":        {20, map[string]string{":method": "GET"}, false},
+			"an invalid header name":   {20, map[string]string{"Uppercase": "x"}, false},
+			"a long, invalid timeout":  {6, map[string]string{"grpc-timeout": long}, false},
+			"a long, unknown encoding": {10, map[string]string{"grpc-encoding": long}, false},
+			"a long, unknown path":     {10, map[string]string{":path": "/x/" + long}, false},
+		} {
+			c := newFrameClient(t, s.connect(t))
+			c.begin(test.calls, test.headers)
+			if got := c.isOpen(t); got != test.wantOpen {
+				t.Errorf("%s: got open = %t after %d calls, want %t", name, got, test.calls, test.wantOpen)
+			}
+		}
+	})
+}
+
+func TestFrames_EndlessHeadersCloseAnAnonymousConnection(t *testing.T) {
+	withAndWithoutTLS(t, Config{}, nil, func(t *testing.T, s *fixture) {
+		c := newFrameClient(t, s.connect(t))
+		_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: 1})
+		const frameHeaderBytes = 9
+		for range 2*maxHeaderBytes/frameHeaderBytes + 1 {
+			_ = c.WriteContinuation(1, false, nil)
+		}
+		c.await(t, func(http2.Frame) bool { return false })
+	})
+}
+
+// A proxy may send the calls of many clients over one connection. One client must not be able to close it.
+func TestFrames_MalformedCallsLeaveAnAuthenticatedConnectionOpen(t *testing.T) {
+	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey)}, nil, func(t *testing.T, s *fixture) {
+		c := newFrameClient(t, s.connect(t))
+		c.begin(1, map[string]string{":path": "/grpc.health.v1.Health/Watch", "authorization": "Bearer right"})
+		// This is an empty message.
+		_ = c.WriteData(1, true, make([]byte, 5))
+		if !c.await(t, func(f http2.Frame) bool { return f.Header().Type == http2.FrameData }) {
+			t.Fatal("the server closed the connection during an authenticated call")
+		}
+		c.begin(100, map[string]string{"content-type": "x"})
+		if !c.isOpen(t) {
+			t.Error("the server closed the connection")
+		}
+	})
+}
