@@ -44,7 +44,8 @@ type Config struct {
 	RequiresTenant bool
 
 	// MaxTokenBytes raises the 16 KiB limit on request headers by this many bytes, to allow for a long bearer
-	// token. In a build with Go 1.26.8 or earlier, it applies only to gRPC; see httpHeaderBytes.
+	// token. In a build with Go 1.26.8 or earlier, it applies only to gRPC; see httpHeaderBytes. Setting it
+	// also halves the limit on anonymous connections.
 	MaxTokenBytes int
 
 	// Rejected, if not nil, records a rejected call in the audit trail. It is called when a call ends with

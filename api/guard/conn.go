@@ -47,7 +47,7 @@ type conn struct {
 	// pendingCallBytes estimates the memory used by the gRPC calls that have started since awaitWrite was
 	// last called. Only the goroutine that reads from the connection uses it.
 	pendingCallBytes int
-	// unseenCallBytes is the size of those headers of the latest gRPC call that admitHeaders has not seen. See
+	// unseenCallBytes is how many header bytes of the latest gRPC call did not reach admitHeaders. See
 	// frameReader. Only the goroutine that reads from the connection uses it.
 	unseenCallBytes int
 

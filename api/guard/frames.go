@@ -2,49 +2,63 @@ package guard
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
+	"strings"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 )
 
-// These are the HTTP/2 defaults, which gRPC does not change (RFC 9113, 6.5.2).
 const (
+	// These are the HTTP/2 defaults, which gRPC does not change (RFC 9113, 6.5.2).
 	headerTableBytes = 4 << 10
 	maxFrameBytes    = 16 << 10
+	// maxSettings limits the entries of a SETTINGS frame. Real clients send fewer than ten.
+	maxSettings = 32
 )
 
-var errMalformedCalls = errors.New("the client has sent too many malformed gRPC calls")
+var errMalformedFrames = errors.New("the client has sent too many malformed gRPC calls or settings")
 
-// A frameReader passes the frames of an anonymous gRPC connection to gRPC one at a time, and fails once the
-// client has sent too many headers that admitHeaders did not get to see.
+// A frameReader keeps an anonymous client from filling gRPC's queue of responses, which holds up to 10,000
+// entries of any size for each connection. It passes the client's frames to gRPC one at a time, and only while
+// no write is blocked. It fails once the client has sent too many header bytes that did not reach admitHeaders.
 //
-// gRPC handles some headers itself. If content-type is invalid, for example, it rejects the call without
-// running admitHeaders, and queues an error that quotes the value. It queues up to 10,000 such errors, and
-// header compression lets a client repeat a long value in one byte. So 150 KiB of requests could take 150 MiB of
-// memory. A valid call hides only a few short headers, so it never counts toward the limit.
+// The last rule is needed because gRPC handles some headers itself. If content-type is invalid, for example, it
+// skips admitHeaders and queues an error that quotes the value. Header compression lets a client repeat a long
+// value in one byte, so 150 KiB of requests could take 150 MiB of memory. In an ordinary call, only a few short
+// headers do not reach admitHeaders, and these are not counted.
 type frameReader struct {
 	conn *conn
-	// framer reads conn through limit, and leaves a copy of what it has read in pending.
+	// stopping is canceled when shutdown begins.
+	stopping context.Context
+	// framer reads from conn, and leaves a copy of what it has read in pending.
 	framer  *http2.Framer
-	limit   io.LimitedReader
 	pending bytes.Buffer
 	// hasPreface is true once the client's preface has been read.
 	hasPreface bool
+
+	// decoder decodes headers only to add their size to headerBytes, which is reset after each call.
+	decoder     *hpack.Decoder
+	headerBytes int
 	// unseenBytes is the sum of conn.unseenCallBytes over all calls that gRPC has processed.
 	unseenBytes int
 }
 
-// newFrameReader returns a reader for c, which must be at the beginning of the HTTP/2 preface. maxHeaders is
-// gRPC's limit on the header size of a call, in bytes.
-func newFrameReader(c *conn, maxHeaders int) *frameReader {
-	r := &frameReader{conn: c}
-	r.limit.R = io.TeeReader(c, &r.pending)
-	r.framer = http2.NewFramer(io.Discard, &r.limit)
+// newFrameReader returns a reader for c, which must be at the beginning of the HTTP/2 preface.
+func (p *port) newFrameReader(c *conn) *frameReader {
+	r := &frameReader{conn: c, stopping: p.stopping}
+	r.framer = http2.NewFramer(io.Discard, io.TeeReader(c, &r.pending))
 	r.framer.SetMaxReadFrameSize(maxFrameBytes)
-	r.framer.MaxHeaderListSize = uint32(maxHeaders)
-	r.framer.ReadMetaHeaders = hpack.NewDecoder(headerTableBytes, nil)
+	r.decoder = hpack.NewDecoder(headerTableBytes, func(field hpack.HeaderField) {
+		if strings.HasSuffix(field.Name, "-bin") {
+			// admitHeaders gets these values after they have been decoded from base64.
+			field.Value = field.Value[:len(field.Value)*3/4]
+		}
+		r.headerBytes += int(field.Size())
+	})
+	r.decoder.SetMaxStringLength(p.maxHeaders)
 	return r
 }
 
@@ -58,34 +72,44 @@ func (r *frameReader) Read(b []byte) (int, error) {
 	return r.pending.Read(b)
 }
 
-// readFrame reads the preface or one frame into r.pending. A HEADERS frame includes its CONTINUATION frames.
+// readFrame reads the preface or one frame into r.pending.
 func (r *frameReader) readFrame() error {
+	if !r.hasPreface {
+		r.hasPreface = true
+		_, err := io.CopyN(&r.pending, r.conn, int64(len(http2.ClientPreface)))
+		return err
+	}
 	r.unseenBytes += r.conn.unseenCallBytes
 	r.conn.unseenCallBytes = 0
 	if r.unseenBytes > maxHeaderBytes {
-		return errMalformedCalls
+		return errMalformedFrames
 	}
-	r.pending = bytes.Buffer{}
-	// Without a limit, an endless series of empty CONTINUATION frames would fill r.pending.
-	r.limit.N = 2 * int64(r.framer.MaxHeaderListSize)
-	if !r.hasPreface {
-		r.hasPreface = true
-		_, err := io.CopyN(io.Discard, &r.limit, int64(len(http2.ClientPreface)))
-		return err
-	}
+	r.conn.awaitWrite(r.stopping)
 
 	frame, err := r.framer.ReadFrame()
-	if _, isStreamError := errors.AsType[http2.StreamError](err); isStreamError {
-		// gRPC will find the same error, and reset the stream.
-		r.conn.unseenCallBytes = callBytes
-		return nil
+	if err != nil {
+		return err
 	}
-	if headers, ok := frame.(*http2.MetaHeadersFrame); ok {
-		size := 0
-		for _, field := range headers.Fields {
-			size += int(field.Size())
+	switch frame := frame.(type) {
+	case *http2.SettingsFrame:
+		if frame.NumSettings() > maxSettings {
+			return errMalformedFrames
 		}
-		r.conn.unseenCallBytes = max(size, callBytes)
+	case *http2.HeadersFrame:
+		return r.countHeaders(frame.HeaderBlockFragment(), frame.HeadersEnded())
+	case *http2.ContinuationFrame:
+		return r.countHeaders(frame.HeaderBlockFragment(), frame.HeadersEnded())
 	}
-	return err
+	return nil
+}
+
+// countHeaders decodes a fragment of a call's headers. After the last one, it sets conn.unseenCallBytes to their
+// total size, from which admitHeaders will subtract what it sees.
+func (r *frameReader) countHeaders(fragment []byte, isLast bool) error {
+	if _, err := r.decoder.Write(fragment); err != nil || !isLast {
+		return err
+	}
+	r.conn.unseenCallBytes = max(r.headerBytes, callBytes)
+	r.headerBytes = 0
+	return r.decoder.Close()
 }

@@ -84,6 +84,7 @@ func TestFrames_MalformedCallsCloseAnAnonymousConnection(t *testing.T) {
 		}{
 			"valid calls":              {100, nil, true},
 			"wrong keys":               {100, map[string]string{"authorization": "Bearer " + long}, true},
+			"binary headers":           {100, map[string]string{"a-bin": long, "b-bin": long, "c-bin": long}, true},
 			"a few browser requests":   {10, map[string]string{":method": "GET", "content-type": "text/html"}, true},
 			"an invalid content type":  {20, map[string]string{"content-type": "x"}, false},
 			"an invalid method":        {20, map[string]string{":method": "GET"}, false},
@@ -101,15 +102,15 @@ func TestFrames_MalformedCallsCloseAnAnonymousConnection(t *testing.T) {
 	})
 }
 
-func TestFrames_EndlessHeadersCloseAnAnonymousConnection(t *testing.T) {
+func TestFrames_TooManySettingsCloseAnAnonymousConnection(t *testing.T) {
 	withAndWithoutTLS(t, Config{}, nil, func(t *testing.T, s *fixture) {
-		c := newFrameClient(t, s.connect(t))
-		_ = c.WriteHeaders(http2.HeadersFrameParam{StreamID: 1})
-		const frameHeaderBytes = 9
-		for range 2*maxHeaderBytes/frameHeaderBytes + 1 {
-			_ = c.WriteContinuation(1, false, nil)
+		for settings, want := range map[int]bool{maxSettings: true, maxSettings + 1: false} {
+			c := newFrameClient(t, s.connect(t))
+			_ = c.WriteSettings(slices.Repeat([]http2.Setting{{ID: http2.SettingInitialWindowSize, Val: 1 << 20}}, settings)...)
+			if got := c.isOpen(t); got != want {
+				t.Errorf("%d settings: got open = %t, want %t", settings, got, want)
+			}
 		}
-		c.await(t, func(http2.Frame) bool { return false })
 	})
 }
 

@@ -76,7 +76,7 @@ func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 		return nil, nil, err
 	}
 	if !isHTTP {
-		return &grpcConn{conn: c, port: p, frames: newFrameReader(c, p.maxHeaders)}, c, nil
+		return &grpcConn{conn: c, port: p, frames: p.newFrameReader(c)}, c, nil
 	}
 	select {
 	case p.http <- c:

@@ -63,7 +63,7 @@ func (c *grpcConn) Read(b []byte) (int, error) {
 		return c.conn.Read(b)
 	}
 	n, err := c.frames.Read(b)
-	if errors.Is(err, errMalformedCalls) {
+	if errors.Is(err, errMalformedFrames) {
 		// Close would let an old connection drain, and keep the queued errors in memory.
 		c.raw.Close()
 	}

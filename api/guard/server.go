@@ -103,6 +103,10 @@ func New(c Config) *Server {
 	s.unauthenticated = newRejectionLog(c.Log, "rejected requests without a valid key")
 	s.overLimit = newRejectionLog(c.Log, "rejected requests above a limit")
 	s.conns = newConnTable(c.MaxConnections, c.TrustedProxies, s.overLimit)
+	if c.MaxTokenBytes > 0 {
+		// With long headers, an anonymous connection can take about twice as much memory.
+		s.conns.maxAnonymous = max(s.conns.maxAnonymous/2, 2)
+	}
 	s.SlowLog = newSlowLog(c.Log, c.SlowRequestThreshold)
 	s.port = newPort(c, s.conns, s.stopping)
 

@@ -197,7 +197,7 @@ var libraryRules = []libraryRule{
 	// A sync follows PostgreSQL with this driver.
 	{"github.com/jackc/pgx", []string{"internal/pgconnect", "pglog", "dbsync", "test", "examples"}},
 	{"golang.org/x/mod/semver", []string{"authz"}},
-	{"golang.org/x/mod", nil}, // packs the modules for a release, and reads go.mod in its test
+	{"golang.org/x/mod", nil},                           // packs the modules for a release, and reads go.mod in its test
 	{"golang.org/x/net", []string{"api/guard", "test"}}, // decodes HTTP/2 frames, as it does for gRPC
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench", "internal/system/gc", "test"}},
 
