@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"runtime"
 	"strings"
 
 	"golang.org/x/net/http2"
@@ -84,6 +85,8 @@ func (r *frameReader) readFrame() error {
 	if r.unseenBytes > maxHeaderBytes {
 		return errMalformedFrames
 	}
+	// Let the last call's handler and the writer run first. Otherwise calls would pile up on a busy node.
+	runtime.Gosched()
 	r.conn.awaitWrite(r.stopping)
 
 	frame, err := r.framer.ReadFrame()
