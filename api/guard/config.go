@@ -124,7 +124,7 @@ type Config struct {
 	// value.
 	MaxQueryBytes, MaxResponseBytes int
 
-	// MaxConnections limits the number of open connections. A quarter of them are reserved for clients that
+	// MaxConnections limits the number of open connections. Up to a quarter are reserved for clients that
 	// have not presented credentials yet. The default is 65,536.
 	MaxConnections int
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"runtime"
 	"strings"
+	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -24,12 +25,13 @@ var errMalformedFrames = errors.New("the client has sent too many malformed gRPC
 
 // A frameReader keeps an anonymous client from filling gRPC's queue of responses, which holds up to 10,000
 // entries of any size for each connection. It passes the client's frames to gRPC one at a time, and only while
-// no write is blocked. It fails once the client has sent too many header bytes that did not reach admitHeaders.
+// no write is blocked. It also fails if gRPC rejects too many calls by itself.
 //
-// The last rule is needed because gRPC handles some headers itself. If content-type is invalid, for example, it
-// skips admitHeaders and queues an error that quotes the value. Header compression lets a client repeat a long
-// value in one byte, so 150 KiB of requests could take 150 MiB of memory. In an ordinary call, only a few short
-// headers do not reach admitHeaders, and these are not counted.
+// For example, if content-type is invalid, gRPC skips admitHeaders and queues an error that quotes the value.
+// Header compression lets a client repeat a long value in one byte, so 150 KiB of requests could take 150 MiB
+// of memory. The frameReader therefore counts the header bytes that do not reach admitHeaders, and allows
+// maxHeaderBytes of them per second. A call that skips admitHeaders counts as at least callBytes, even if gRPC
+// only refused it for exceeding maxConnStreams. An ordinary call counts as zero.
 type frameReader struct {
 	conn *conn
 	// stopping is canceled when shutdown begins.
@@ -43,8 +45,9 @@ type frameReader struct {
 	// decoder decodes headers only to add their size to headerBytes, which is reset after each call.
 	decoder     *hpack.Decoder
 	headerBytes int
-	// unseenBytes is the sum of conn.unseenCallBytes over all calls that gRPC has processed.
+	// unseenBytes is the sum of conn.unseenCallBytes over the calls that gRPC has processed since windowStart.
 	unseenBytes int
+	windowStart time.Time
 }
 
 // newFrameReader returns a reader for c, which must be at the beginning of the HTTP/2 preface.
@@ -80,12 +83,16 @@ func (r *frameReader) readFrame() error {
 		_, err := io.CopyN(&r.pending, r.conn, int64(len(http2.ClientPreface)))
 		return err
 	}
+	if now := time.Now(); now.Sub(r.windowStart) > time.Second {
+		r.windowStart = now
+		r.unseenBytes = 0
+	}
 	r.unseenBytes += r.conn.unseenCallBytes
 	r.conn.unseenCallBytes = 0
 	if r.unseenBytes > maxHeaderBytes {
 		return errMalformedFrames
 	}
-	// Let the last call's handler and the writer run first. Otherwise calls would pile up on a busy node.
+	// Give the last call's handler and the writer a chance to run. Otherwise calls pile up on a busy node.
 	runtime.Gosched()
 	r.conn.awaitWrite(r.stopping)
 
@@ -107,7 +114,7 @@ func (r *frameReader) readFrame() error {
 }
 
 // countHeaders decodes a fragment of a call's headers. After the last one, it sets conn.unseenCallBytes to their
-// total size, from which admitHeaders will subtract what it sees.
+// total size or to callBytes, whichever is more. From that, admitHeaders subtracts what it sees.
 func (r *frameReader) countHeaders(fragment []byte, isLast bool) error {
 	if _, err := r.decoder.Write(fragment); err != nil || !isLast {
 		return err

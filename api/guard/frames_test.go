@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
@@ -86,12 +87,12 @@ func TestFrames_MalformedCallsCloseAnAnonymousConnection(t *testing.T) {
 			"wrong keys":               {100, map[string]string{"authorization": "Bearer " + long}, true},
 			"binary headers":           {100, map[string]string{"a-bin": long, "b-bin": long, "c-bin": long}, true},
 			"a few browser requests":   {10, map[string]string{":method": "GET", "content-type": "text/html"}, true},
-			"an invalid content type":  {20, map[string]string{"content-type": "x"}, false},
-			"an invalid method":        {20, map[string]string{":method": "GET"}, false},
-			"an invalid header name":   {20, map[string]string{"Uppercase": "x"}, false},
-			"a long, invalid timeout":  {6, map[string]string{"grpc-timeout": long}, false},
-			"a long, unknown encoding": {10, map[string]string{"grpc-encoding": long}, false},
-			"a long, unknown path":     {10, map[string]string{":path": "/x/" + long}, false},
+			"an invalid content type":  {1000, map[string]string{"content-type": "x"}, false},
+			"an invalid method":        {1000, map[string]string{":method": "GET"}, false},
+			"an invalid header name":   {1000, map[string]string{"Uppercase": "x"}, false},
+			"a long, invalid timeout":  {1000, map[string]string{"grpc-timeout": long}, false},
+			"a long, unknown encoding": {1000, map[string]string{"grpc-encoding": long}, false},
+			"a long, unknown path":     {1000, map[string]string{":path": "/x/" + long}, false},
 		} {
 			c := newFrameClient(t, s.connect(t))
 			c.begin(test.calls, test.headers)
@@ -100,6 +101,27 @@ func TestFrames_MalformedCallsCloseAnAnonymousConnection(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A proxy may keep one anonymous connection open for days, and pass on a stray request now and then.
+func TestFrames_MalformedCallsAreForgottenAfterASecond(t *testing.T) {
+	var sent bytes.Buffer
+	sent.WriteString(http2.ClientPreface)
+	client := &frameClient{Framer: http2.NewFramer(&sent, nil), nextStream: 1}
+	client.encoder = hpack.NewEncoder(&client.block)
+	const calls = 100
+	client.begin(calls, nil)
+
+	// No call reaches admitHeaders, because nothing passes the frames to gRPC.
+	r := New(Config{}).port.newFrameReader(&conn{head: sent.Bytes()})
+	for i := range calls {
+		if i%10 == 0 {
+			r.windowStart = r.windowStart.Add(-2 * time.Second)
+		}
+		if err := r.readFrame(); err != nil {
+			t.Fatalf("frame %d at ten calls per second: %v", i, err)
+		}
+	}
 }
 
 func TestFrames_TooManySettingsCloseAnAnonymousConnection(t *testing.T) {
