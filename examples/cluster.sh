@@ -14,11 +14,11 @@ all=$(addr 1),$(addr 2),$(addr 3)
 
 pids=
 stop() {
-	trap - INT TERM EXIT
+	trap - HUP INT TERM EXIT
 	[ -z "$pids" ] || kill -INT $pids 2>/dev/null || true
 	wait
 }
-trap stop INT TERM EXIT
+trap stop HUP INT TERM EXIT
 
 mkdir -p "$dir"
 for i in 1 2 3; do
