@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -159,8 +160,13 @@ func TestIDTokens_CanHave1000Groups(t *testing.T) {
 		t.Fatal(err)
 	}
 	reply.Body.Close()
-	if reply.StatusCode != http.StatusOK {
-		t.Errorf("HTTP: %s", reply.Status)
+	// Over HTTP, a long token requires a Go version that limits the number of headers.
+	want := http.StatusRequestHeaderFieldsTooLarge
+	if _, ok := reflect.TypeFor[http.Server]().FieldByName("MaxHeaderValueCount"); ok {
+		want = http.StatusOK
+	}
+	if reply.StatusCode != want {
+		t.Errorf("HTTP: got %s, want %d", reply.Status, want)
 	}
 	if _, err := healthpb.NewHealthClient(c.conn).Check(c.as(token), &healthpb.HealthCheckRequest{}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("long headers without authentication: %v", err)

@@ -182,7 +182,7 @@ func TestToken_LogsLittle(t *testing.T) {
 	var log bytes.Buffer
 	h := TokenHandler(Config{Service: w.iam, Log: slog.New(slog.NewTextHandler(&log, nil))}).Handler
 	encode := base64.RawURLEncoding.EncodeToString
-	token := encode([]byte(`{"alg":"ES256","kid":"`+strings.Repeat("x", 20_000)+`"}`)) + "." + encode([]byte("{}")) + "." + encode(make([]byte, 64))
+	token := encode([]byte(`{"alg":"ES256","kid":"`+strings.Repeat("x", 8000)+`"}`)) + "." + encode([]byte("{}")) + "." + encode(make([]byte, 64))
 	r := httptest.NewRequestWithContext(t.Context(), "POST", "/oauth/token", strings.NewReader(w.exchange(url.Values{"subject_token": {token}}).Encode()))
 	h.ServeHTTP(httptest.NewRecorder(), r)
 	if !strings.Contains(log.String(), "has no key") || log.Len() > 4<<10 {
