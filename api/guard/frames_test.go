@@ -124,6 +124,41 @@ func TestFrames_MalformedCallsAreForgottenAfterASecond(t *testing.T) {
 	}
 }
 
+// The client reads nothing, so a write by the server stays blocked. The next frame must then wait until shutdown
+// closes the connection.
+func TestFrames_WaitForABlockedWrite(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	client := (&fixture{addr: listener.Addr().String()}).connect(t)
+	socket, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	go func() {
+		// The write ends with an error when the socket is closed.
+		_, _ = socket.Write(make([]byte, 64<<20))
+	}()
+	if _, err := client.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+
+	s := New(Config{})
+	s.stop()
+	r := s.port.newFrameReader(&conn{raw: socket, head: []byte(http2Start)})
+	for _, what := range []string{"the preface", "the settings"} {
+		if err := r.readFrame(); err != nil {
+			t.Fatalf("read %s: %v", what, err)
+		}
+	}
+	if !isClosed(socket) {
+		t.Error("a frame was read during a blocked write, want it to wait until the connection is closed")
+	}
+}
+
 func TestFrames_TooManySettingsCloseAnAnonymousConnection(t *testing.T) {
 	withAndWithoutTLS(t, Config{}, nil, func(t *testing.T, s *fixture) {
 		for settings, want := range map[int]bool{maxSettings: true, maxSettings + 1: false} {
