@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -72,6 +73,17 @@ func TestConnections_OneIPv6NetworkIsOneCaller(t *testing.T) {
 	for from, want := range map[string]string{"[2001:db8::1:2]:1": "2001:db8::/64", "[::ffff:10.0.0.1]:1": "10.0.0.1"} {
 		if got, _ := (Proxies{}).peer(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from))); got.network != want {
 			t.Errorf("%s: got %s, want %s", from, got.network, want)
+		}
+	}
+}
+
+// Space for an ID token lets an anonymous connection take more memory, so fewer of them may be open.
+func TestConnections_SpaceForTokensHalvesTheAnonymousLimit(t *testing.T) {
+	for tokenBytes, want := range map[int]int64{0: 100, 128 << 10: 50} {
+		usage := New(Config{MaxConnections: 400, MaxTokenBytes: tokenBytes}).Usage()
+		i := slices.IndexFunc(usage, func(u Usage) bool { return u.Pool == "anonymous" && u.Limit == "connections" })
+		if got := usage[i].Max; got != want {
+			t.Errorf("with tokens of %d bytes: got a limit of %d anonymous connections, want %d", tokenBytes, got, want)
 		}
 	}
 }

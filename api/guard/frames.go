@@ -3,7 +3,6 @@ package guard
 import (
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"runtime"
 	"strings"
@@ -11,6 +10,9 @@ import (
 
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+
+	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
 const (
@@ -21,7 +23,10 @@ const (
 	maxSettings = 32
 )
 
-var errMalformedFrames = errors.New("the client has sent too many malformed gRPC calls or settings")
+// errMalformedFrames is only logged. The client just sees its connection close.
+var errMalformedFrames = &authz.Error{Reason: apierr.InvalidRequest,
+	Message: "closed an anonymous HTTP/2 connection that sent too many malformed or oversized gRPC calls, or exceeded the stream limit",
+	Fix:     "if this is a proxy, add it to --trusted-proxies, and have it use HTTP/1.1 for requests that are not gRPC"}
 
 // A frameReader keeps an anonymous client from filling gRPC's queue of responses, which holds up to 10,000
 // entries of any size for each connection. It passes the client's frames to gRPC one at a time, and only while

@@ -3,6 +3,7 @@ package guard
 import (
 	"bytes"
 	"errors"
+	"log/slog"
 	"maps"
 	"net"
 	"os"
@@ -101,6 +102,22 @@ func TestFrames_MalformedCallsCloseAnAnonymousConnection(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestFrames_AClosedConnectionIsLogged(t *testing.T) {
+	var out bytes.Buffer
+	s := &fixture{Server: New(Config{Log: slog.New(slog.NewTextHandler(&out, nil))})}
+	s.addr = serve(t, s.Server)
+	c := newFrameClient(t, s.connect(t))
+	c.begin(1000, map[string]string{"content-type": "x"})
+	if c.isOpen(t) {
+		t.Fatal("the connection is still open")
+	}
+	s.port.wrongProtocol.mu.Lock()
+	defer s.port.wrongProtocol.mu.Unlock()
+	if got := out.String(); !strings.Contains(got, "from=[127.0.0.1]") || !strings.Contains(got, "--trusted-proxies") {
+		t.Errorf("logged %q, want the client's address and a hint about --trusted-proxies", got)
+	}
 }
 
 // A proxy may keep one anonymous connection open for days, and pass on a stray request now and then.

@@ -40,7 +40,7 @@ type port struct {
 	// maxHeaders limits the header size of a gRPC call, in bytes.
 	maxHeaders int
 
-	// wrongProtocol logs gRPC requests that arrive over HTTP/1.
+	// wrongProtocol logs gRPC requests that arrive over HTTP/1, and connections that a frameReader closes.
 	wrongProtocol *rejectionLog
 
 	// cas returns the CAs that are currently trusted for client certificates. If it is nil, certificates are

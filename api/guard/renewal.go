@@ -64,6 +64,7 @@ func (c *grpcConn) Read(b []byte) (int, error) {
 	}
 	n, err := c.frames.Read(b)
 	if errors.Is(err, errMalformedFrames) {
+		c.port.wrongProtocol.add(c.peer.address, "", errMalformedFrames)
 		// Close would let an old connection drain, and keep the queued errors in memory.
 		c.raw.Close()
 	}

@@ -27,7 +27,11 @@ func limitReference(settings string) string {
 	for _, section := range limitSections {
 		fmt.Fprintf(&page, "\n## %s\n\n", section.title)
 		if section.text != "" {
-			page.WriteString(section.text + "\n\n")
+			text, err := source.expand(section.text)
+			if err != nil {
+				log.Fatalf("%s: %v; correct the section in tools/docs/limittable.go", section.title, err)
+			}
+			page.WriteString(text + "\n\n")
 		}
 		page.WriteString("| Item | Limit | Set by | Reason |\n|---|---|---|---|\n")
 		for _, l := range section.limits {

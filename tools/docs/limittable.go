@@ -107,8 +107,15 @@ var limitSections = []struct {
 		{"unfinished imports per tenant", "{authz.maxImports}", fixed, LimitExceeded},
 	}},
 	{"Requests and connections",
-		"These limits apply to each node. A node with little memory has lower size limits for messages and JSON responses.",
+		"These limits apply to each node. A node with little memory has lower size limits for messages and JSON responses.\n\n" +
+			"The headers of a request, including its URL, are limited to {bytes api/guard.maxHeaderBytes}. `--oidc-issuer` adds space for an ID token, " +
+			"but not for the URL. Above the limit, an HTTP request fails with status 414 or 431, and a gRPC call is reset or fails with INVALID_ARGUMENT.\n\n" +
+			"A gRPC connection can have {api/guard.maxConnStreams} concurrent calls, and clients queue the rest. Until a connection has carried an " +
+			"authenticated call, the node closes it and logs a warning if it sends about 16 invalid requests in one second, or a single oversized one. " +
+			"Requests that are not gRPC count as invalid, and so do calls above the concurrency limit. Add a proxy to `--trusted-proxies`, " +
+			"so that one of its clients cannot close a connection that it shares with others.",
 		[]limit{
+			{"an ID token", "{bytes iam/oidc.MaxToken}, with a JWT header of {bytes iam/oidc.maxTokenHeader}", fixed, InvalidIDToken},
 			{"a gRPC message after decompression, or the body of an HTTP request, which fails with `REQUEST_TOO_LARGE`",
 				"{bytes api/guard.defaultRequestBytes}", fixed, MessageTooLarge},
 			{"protobuf messages, JSON objects or JSON arrays in a request; JSON may have twice as many values",
