@@ -14,7 +14,9 @@ all=$(addr 1),$(addr 2),$(addr 3)
 
 pids=
 stop() {
-	trap - HUP INT TERM EXIT
+	# Closing the terminal can send SIGHUP twice, and the second one must not interrupt this function.
+	trap '' HUP
+	trap - INT TERM EXIT
 	[ -z "$pids" ] || kill -INT $pids 2>/dev/null || true
 	wait
 }

@@ -9,7 +9,7 @@ here=$(dirname "$0")
 dir=$(mktemp -d "${TMPDIR:-/tmp}/folio.XXXXXX")
 started=
 trap 'kill $started 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
-trap 'exit 0' HUP INT TERM
+trap 'trap "" HUP; exit 0' HUP INT TERM
 
 create_key() {
 	"$pemba" key create "$1" --scopes "$2" --tenants default --out "$dir/$1.key" --keys-file "$dir/keys.txt" >/dev/null 2>"$dir/log" ||

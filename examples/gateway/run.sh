@@ -17,7 +17,7 @@ gateway=127.0.0.1:$port backend=127.0.0.1:$((port + 1)) issuer=127.0.0.1:$((port
 dir=$(mktemp -d)
 pids=
 trap 'kill $pids 2>/dev/null || true; wait; rm -rf "$dir"' EXIT
-trap 'exit 0' HUP INT TERM
+trap 'trap "" HUP; exit 0' HUP INT TERM
 
 # await runs a command until it succeeds, and gives up if one of the servers has exited.
 await() {
