@@ -109,13 +109,15 @@ var limitSections = []struct {
 	{"Requests and connections",
 		"These limits apply to each node. A node with little memory has lower size limits for messages and JSON responses.\n\n" +
 			"The headers of a request, including its URL, are limited to {bytes api/guard.maxHeaderBytes}. `--oidc-issuer` adds space for an ID token, " +
-			"but not for the URL. Above the limit, an HTTP request fails with status 414 or 431, and a gRPC call is reset or fails with INVALID_ARGUMENT.\n\n" +
-			"A gRPC connection can have {api/guard.maxConnStreams} concurrent calls, and clients queue the rest. Until a connection has carried an " +
-			"authenticated call, the node closes it and logs a warning if it sends about 16 invalid requests in one second, or a single oversized one. " +
-			"Requests that are not gRPC count as invalid, and so do calls above the concurrency limit. Add a proxy to `--trusted-proxies`, " +
-			"so that one of its clients cannot close a connection that it shares with others.",
+			"but not for the URL. Above the limit, an HTTP request fails with status 414 or 431. A gRPC call fails too, and the node may close its " +
+			"connection, so a proxy should enforce the same limit.\n\n" +
+			"A gRPC connection can have {api/guard.maxConnStreams} concurrent calls, and clients queue the rest. The node closes an anonymous connection " +
+			"and logs a warning if more than 16 malformed calls arrive on it in one second. Requests that are not gRPC count as malformed, and so do " +
+			"calls above the concurrency limit. A connection is exempt once it has carried an authenticated call, or if it comes from one of the " +
+			"`--trusted-proxies`.",
 		[]limit{
-			{"an ID token", "{bytes iam/oidc.MaxToken}, with a JWT header of {bytes iam/oidc.maxTokenHeader}", fixed, InvalidIDToken},
+			{"an ID token; [a build with Go 1.26](../start/install.md) accepts less over HTTP",
+				"{bytes iam/oidc.MaxToken}, of which at most {bytes iam/oidc.maxTokenHeader} for the JWT header", fixed, InvalidIDToken},
 			{"a gRPC message after decompression, or the body of an HTTP request, which fails with `REQUEST_TOO_LARGE`",
 				"{bytes api/guard.defaultRequestBytes}", fixed, MessageTooLarge},
 			{"protobuf messages, JSON objects or JSON arrays in a request; JSON may have twice as many values",
