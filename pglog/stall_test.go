@@ -4,6 +4,7 @@ package pglog
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 	"time"
@@ -36,7 +37,14 @@ func TestStall_IsJudgedForEachTenant(t *testing.T) {
 	}
 	n.evict(locked)
 	harness.Eventually(t, "the other node sees exactly the stalled tenants", func() bool {
-		propose(t, free, change("free", store.OpTouch, "ann"), store.OK)
+		out, err := free.Propose(t.Context(), change("free", store.OpTouch, "ann"))
+		if errors.Is(err, errNotCommitted) {
+			// The write shared a statement with a probe of the refused tenant, so both were rolled back.
+			return false
+		}
+		if err != nil || out.Code != store.OK {
+			t.Errorf("a write to the free tenant has the outcome %q and the error %v, want %q", out.Code, err, store.OK)
+		}
 		var tenants []string
 		for _, p := range other.Nodes(t.Context())[0].Problems(false) {
 			if p.Cause == commitlog.AlarmWritesStalled {
