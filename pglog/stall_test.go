@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
@@ -38,7 +40,7 @@ func TestStall_IsJudgedForEachTenant(t *testing.T) {
 	n.evict(locked)
 	harness.Eventually(t, "the other node sees exactly the stalled tenants", func() bool {
 		out, err := free.Propose(t.Context(), change("free", store.OpTouch, "ann"))
-		if errors.Is(err, errNotCommitted) {
+		if rejection, ok := errors.AsType[*pgconn.PgError](err); ok && rejection.ConstraintName == "fault" {
 			// The write shared a statement with a probe of the refused tenant, so both were rolled back.
 			return false
 		}
