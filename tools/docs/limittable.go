@@ -112,9 +112,9 @@ var limitSections = []struct {
 			"but not for the URL. Above the limit, an HTTP request fails with status 414 or 431. A gRPC call fails too, and the node may close its " +
 			"connection, so a proxy should enforce the same limit.\n\n" +
 			"A gRPC connection can have {api/guard.maxConnStreams} concurrent calls, and clients queue the rest. The node closes an anonymous connection " +
-			"and logs a warning if more than 16 malformed calls arrive on it in one second. Requests that are not gRPC count as malformed, and so do " +
-			"calls above the concurrency limit. A connection is exempt once it has carried an authenticated call, or if it comes from one of the " +
-			"`--trusted-proxies`.",
+			"and logs a warning if more than 16 malformed calls arrive on it in one second, or fewer large ones. " +
+			"Requests that are not gRPC count as malformed, and so do calls above the concurrency limit. " +
+			"A connection is exempt once it has carried an authenticated call, or if it comes from one of the `--trusted-proxies`.",
 		[]limit{
 			{"an ID token; [a build with Go 1.26](../start/install.md) accepts less over HTTP",
 				"{bytes iam/oidc.MaxToken}, of which at most {bytes iam/oidc.maxTokenHeader} for the JWT header", fixed, InvalidIDToken},
