@@ -115,8 +115,8 @@ func TestFrames_AClosedConnectionIsLogged(t *testing.T) {
 	}
 	s.port.wrongProtocol.mu.Lock()
 	defer s.port.wrongProtocol.mu.Unlock()
-	if got := out.String(); !strings.Contains(got, "from=[127.0.0.1]") || !strings.Contains(got, "--trusted-proxies") {
-		t.Errorf("logged %q, want the client's address and a hint about --trusted-proxies", got)
+	if got := out.String(); !strings.Contains(got, "from=[127.0.0.1]") || !strings.Contains(got, "malformed") {
+		t.Errorf("logged %q, want the client's address and the cause", got)
 	}
 }
 
