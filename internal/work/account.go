@@ -39,6 +39,9 @@ type account struct {
 	// The owner's long slots normally reduce how many short slots it can get. That rule is suspended until
 	// longIgnoredUntil.
 	longIgnoredUntil time.Duration
+	// renewalDue is when the owner's tasks that have already had a long slot get their next turn. See
+	// compareSlots.
+	renewalDue time.Duration
 }
 
 // decay applies the exponential decay to the recent usage, up to now.

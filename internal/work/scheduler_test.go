@@ -182,6 +182,51 @@ func TestSlots_OfOneOwner(t *testing.T) {
 	})
 }
 
+func TestSlots_QuickTasksDoNotStarveASlowOne(t *testing.T) {
+	const length = 200 * time.Millisecond
+	for _, cpus := range []int{2, 8} {
+		// A stream frees its slot after each part of its response.
+		for _, part := range []time.Duration{length, 2 * time.Millisecond} {
+			simulate(t, cpus, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
+				spawn(32, func(ctx context.Context) { _ = s.work(ctx, of("shop"), 4*time.Millisecond) })
+				<-time.After(length)
+				ctx, cancel := context.WithTimeout(t.Context(), 4*length)
+				defer cancel()
+				task := s.begin(ctx, of("shop"))
+				defer task.End()
+				for done := step; done <= length; done += step {
+					<-time.After(step)
+					if err := task.Pause(ctx); err != nil {
+						t.Errorf("%d CPUs, parts of %v: got %v after %v of work, want %v of work", cpus, part, err, done, length)
+						return
+					}
+					if done%part == 0 {
+						task.ReleaseSlot()
+					}
+				}
+			})
+		}
+	}
+}
+
+func TestSlots_ATaskThatOverrunsItsSlicesDoesNotStarveQuickOnes(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
+		spawn(1, func(ctx context.Context) {
+			task := s.begin(ctx, of("shop"))
+			defer task.End()
+			for task.Acquire(ctx) == nil {
+				<-time.After(3 * timeSlice)
+			}
+		})
+		<-time.After(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 4*timeSlice)
+		defer cancel()
+		if err := s.work(ctx, of("shop"), timeSlice/2); err != nil {
+			t.Errorf("got %v, want the quick task to get the next slot", err)
+		}
+	})
+}
+
 func TestSlots_RejectOnlyTheOwnerAboveItsShare(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
 		var mu sync.Mutex

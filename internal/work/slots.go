@@ -39,6 +39,8 @@ type slot struct {
 
 	// Scheduler.mu guards the fields below.
 	isHeld bool
+	// grantedAt is when a long slot was granted.
+	grantedAt time.Duration
 	// These fields are used only by short slots. element is the slot's entry in account.shortQueue. expiry
 	// frees the slot after maxShortSlot.
 	element *list.Element
@@ -117,6 +119,11 @@ func (s *Scheduler) freeLocked(old *slot, a *account, now time.Duration) {
 		old.isHeld = false
 		a.long--
 		s.running--
+		if old.isRenewal {
+			// New tasks now go first for as long as this task ran. So a stream that frees its slot early does not
+			// lose its turn, and a task that overruns its slice does not use up theirs.
+			a.renewalDue = now + min(now-old.grantedAt, timeSlice)
+		}
 	case old.isHeld:
 		old.isHeld = false
 		old.expiry.Stop()
@@ -160,7 +167,11 @@ func (s *Scheduler) grantLongLocked(now time.Duration) {
 		if s.running == s.maxLong && (a.isHeavy() || a.long > 0) {
 			return
 		}
-		next := slices.MinFunc(a.longQueue, compareSlots)
+		next := slices.MinFunc(a.longQueue, func(x, y *slot) int { return compareSlots(x, y, now >= a.renewalDue) })
+		next.grantedAt = now
+		if next.isRenewal {
+			a.renewalDue = now + 2*timeSlice
+		}
 		s.dequeueLongLocked(next)
 		a.long++
 		s.running++
@@ -189,10 +200,15 @@ func (s *slot) grant() {
 }
 
 // compareSlots orders one owner's requests for long slots. Urgent tasks come first. Next come tasks that have
-// not had a slot yet, so that quick tasks do not wait for slow ones. Ties go to the older task, so that few
-// unfinished tasks hold memory at once.
-func compareSlots(a, b *slot) int {
-	return cmp.Or(trueFirst(a.isUrgent, b.isUrgent), trueFirst(!a.isRenewal, !b.isRenewal), cmp.Compare(a.firstPause, b.firstPause))
+// not had a slot yet, so that quick tasks do not wait for slow ones. But a steady stream of quick tasks must not
+// starve the slow ones, so once every two time slices a renewal is due, and tasks that have had a slot come
+// next instead. Ties go to the older task, so that few unfinished tasks hold memory at once.
+func compareSlots(a, b *slot, isRenewalDue bool) int {
+	return cmp.Or(
+		trueFirst(a.isUrgent, b.isUrgent),
+		trueFirst(a.isRenewal == isRenewalDue, b.isRenewal == isRenewalDue),
+		cmp.Compare(a.firstPause, b.firstPause),
+	)
 }
 
 func trueFirst(a, b bool) int {
