@@ -8,23 +8,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/cluster"
 	internalpb "github.com/pemba-authz/pemba/proto/pemba/internalapi/v1"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/server"
 	"github.com/pemba-authz/pemba/test/harness"
-	"github.com/pemba-authz/pemba/test/testnode"
 )
-
-// service returns the service of a new node in this process. A negative cache size disables the cache.
-func service(t testing.TB, cache int64) *authz.Service {
-	t.Helper()
-	return authz.New(testnode.Open(t, cluster.Config{}), testnode.Checker(t, check.Options{MaxCost: cache}), authz.Options{})
-}
 
 var quiet = harness.Discard
 

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"strings"
@@ -32,9 +33,11 @@ definition instance { relation folder: folder
 	relation viewer: user | user with in_hours | group#member
 	relation banned: user
 	permission view = viewer + folder->view
-	permission see = view - banned }`
+	permission see = view - banned }
+definition report { relation source: instance
+	permission read = source.all(see) }`
 
-// hotTuples gives one subject access to instance:i for each feature.
+// hotTuples gives one subject access to instance:i for each feature. It also has a report with 100 sources.
 func hotTuples(t testing.TB) iter.Seq[tuple.Tuple] {
 	var b strings.Builder
 	b.WriteString(`cloud:c#organization@organization:o
@@ -55,6 +58,11 @@ instance:w#viewer@group:wide#member
 	for i := range 10_000 {
 		fmt.Fprintf(&b, "group:wide#member@user:w%d\n", i)
 	}
+	for i := range 100 {
+		fmt.Fprintf(&b, "report:r#source@instance:s%d\n", i)
+		fmt.Fprintf(&b, "instance:s%d#folder@folder:f\n", i)
+		fmt.Fprintf(&b, "instance:s%d#viewer@user:caveat[in_hours:{\"from\":9,\"until\":17}]\n", i)
+	}
 	return func(yield func(tuple.Tuple) bool) {
 		for line := range strings.Lines(b.String()) {
 			tup, err := tuple.ParseTuple(strings.TrimSpace(line))
@@ -74,16 +82,20 @@ var hot = []struct {
 	name, object, permission, subject string
 	context                           string // JSON
 	want                              graph.Decision
+	// isCached marks the queries that are expensive enough for the cache.
+	isCached bool
 }{
-	{name: "Direct", object: "i", permission: "viewer", subject: "direct", want: graph.Allowed},
-	{name: "Inherited4", object: "i", permission: "view", subject: "inherited", want: graph.Allowed},
-	{name: "Nested5", object: "i", permission: "viewer", subject: "nested", want: graph.Allowed},
-	{name: "Wide10000", object: "w", permission: "viewer", subject: "w7777", want: graph.Allowed},
-	{name: "Exclusion", object: "i", permission: "see", subject: "direct", want: graph.Allowed},
-	{name: "Excluded", object: "i", permission: "see", subject: "banned", want: graph.Denied},
-	{name: "Caveat", object: "i", permission: "viewer", subject: "caveat", context: `{"hour":12}`, want: graph.Allowed},
-	{name: "Denied", object: "i", permission: "view", subject: "w7777", want: graph.Denied},
-	{name: "DeniedUnknown", object: "i", permission: "view", subject: "nobody", want: graph.Denied},
+	{name: "Direct", object: "instance:i", permission: "viewer", subject: "direct", want: graph.Allowed},
+	{name: "Inherited4", object: "instance:i", permission: "view", subject: "inherited", want: graph.Allowed},
+	{name: "Nested5", object: "instance:i", permission: "viewer", subject: "nested", want: graph.Allowed},
+	{name: "Wide10000", object: "instance:w", permission: "viewer", subject: "w7777", want: graph.Allowed},
+	{name: "Exclusion", object: "instance:i", permission: "see", subject: "direct", want: graph.Allowed},
+	{name: "Excluded", object: "instance:i", permission: "see", subject: "banned", want: graph.Denied},
+	{name: "Caveat", object: "instance:i", permission: "viewer", subject: "caveat", context: `{"hour":12}`, want: graph.Allowed},
+	{name: "Denied", object: "instance:i", permission: "view", subject: "w7777", want: graph.Denied},
+	{name: "DeniedUnknown", object: "instance:i", permission: "view", subject: "nobody", want: graph.Denied},
+	{name: "All100", object: "report:r", permission: "read", subject: "inherited", want: graph.Allowed, isCached: true},
+	{name: "All100Caveat", object: "report:r", permission: "read", subject: "caveat", context: `{"hour":12}`, want: graph.Allowed, isCached: true},
 }
 
 // A hotVariant is one way to evaluate a query of the hot path.
@@ -94,11 +106,12 @@ type hotVariant struct {
 }
 
 // hotVariants returns all ways to evaluate the i-th query of hot: on the graph with resolved or unresolved
-// names, and through each of the services.
-func hotVariants(t testing.TB, i int, g *graph.Graph, view store.View, services ...namedService) []hotVariant {
+// names, and through s unless it is nil. For an expensive query, it warms the cache of s, and that variant then
+// fails on every cache miss.
+func hotVariants(t testing.TB, i int, g *graph.Graph, view store.View, s *authz.Service) []hotVariant {
 	h := hot[i]
 	given := decodeContext(t, h.context)
-	object := tuple.Object{Type: "instance", ID: h.object}
+	object := harness.Must(tuple.ParseObject(h.object))
 	subject := tuple.Subject{Type: "user", ID: h.subject}
 	q := &graph.Query{Object: object, Permission: h.permission, Subjects: []tuple.Subject{subject},
 		Context: given, Now: time.Now().UnixNano()}
@@ -117,20 +130,28 @@ func hotVariants(t testing.TB, i int, g *graph.Graph, view store.View, services 
 			return a.Decision, err
 		}},
 	}
-	for _, s := range services {
-		r := authz.CheckRequest{Query: authz.Query{Object: object, Permission: h.permission, Subject: subject, Context: given}}
-		variants = append(variants, hotVariant{s.name, false, func() (graph.Decision, error) {
-			a, err := s.Check(ctx, authz.DefaultTenant, r)
-			return a.Decision, err
-		}})
+	if s == nil {
+		return variants
 	}
-	return variants
+	r := authz.CheckRequest{Query: authz.Query{Object: object, Permission: h.permission, Subject: subject, Context: given}}
+	served := hotVariant{"service", h.context == "", func() (graph.Decision, error) {
+		a, err := s.Check(ctx, authz.DefaultTenant, r)
+		if err == nil && h.isCached && a.Steps+a.Reads > 0 {
+			err = errCacheMiss
+		}
+		return a.Decision, err
+	}}
+	if h.isCached {
+		served.name = "cached"
+		harness.Eventually(t, h.name+" hits the cache", func() bool {
+			_, err := served.evaluate()
+			return !errors.Is(err, errCacheMiss)
+		})
+	}
+	return append(variants, served)
 }
 
-type namedService struct {
-	name string
-	*authz.Service
-}
+var errCacheMiss = errors.New("the check missed the cache")
 
 func decodeContext(t testing.TB, text string) map[string]any {
 	t.Helper()
@@ -144,10 +165,10 @@ func decodeContext(t testing.TB, text string) map[string]any {
 	return values
 }
 
-// hotService returns a single node with the tuples of the hot path.
-func hotService(t testing.TB, cache int64) *authz.Service {
+// hotService returns a single node with the default cache and the tuples of the hot path.
+func hotService(t testing.TB) *authz.Service {
 	t.Helper()
-	s := service(t, cache)
+	s := testnode.Service(t, authz.Options{})
 	if _, _, err := testnode.Tenant(t, s, "").Schemas().Write(t.Context(), authz.Caller{}, authz.WriteSchemaRequest{Source: hotSchema}); err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +192,7 @@ func hotService(t testing.TB, cache int64) *authz.Service {
 func TestHotPath_AllocatesNothing(t *testing.T) {
 	g, view := memory(t, hotSchema, hotTuples(t))
 	for i, h := range hot {
-		for _, variant := range hotVariants(t, i, g, view) {
+		for _, variant := range hotVariants(t, i, g, view, nil) {
 			n := allocations.PerRun(1000, 0, func() {
 				if got, err := variant.evaluate(); err != nil || got != h.want {
 					t.Fatalf("%s, %s: %v, %v", h.name, variant.name, got, err)
@@ -185,7 +206,7 @@ func TestHotPath_AllocatesNothing(t *testing.T) {
 }
 
 func TestHotPath_AllocatesNothingInTheService(t *testing.T) {
-	s := namedService{"service", hotService(t, -1)}
+	s := hotService(t)
 	g, view := memory(t, hotSchema, hotTuples(t))
 	for i, h := range hot {
 		variant := hotVariants(t, i, g, view, s)[2]
@@ -194,7 +215,7 @@ func TestHotPath_AllocatesNothingInTheService(t *testing.T) {
 				t.Fatalf("%s: %v, %v", h.name, got, err)
 			}
 		})
-		if h.context == "" && n > 0 && !harness.UnderRace {
+		if variant.isAllocFree && n > 0 && !harness.UnderRace {
 			t.Errorf("%s: %v allocations", h.name, n)
 		}
 	}
@@ -202,9 +223,9 @@ func TestHotPath_AllocatesNothingInTheService(t *testing.T) {
 
 func BenchmarkHotPath(b *testing.B) {
 	g, view := memory(b, hotSchema, hotTuples(b))
-	services := []namedService{{"service", hotService(b, -1)}, {"cached", hotService(b, 64<<20)}}
+	s := hotService(b)
 	for i, h := range hot {
-		for _, variant := range hotVariants(b, i, g, view, services...) {
+		for _, variant := range hotVariants(b, i, g, view, s) {
 			b.Run(h.name+"/"+variant.name, func(b *testing.B) {
 				if got, err := variant.evaluate(); err != nil || got != h.want {
 					b.Fatal(got, err)
