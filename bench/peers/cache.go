@@ -4,85 +4,95 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-
-	"github.com/pemba-authz/pemba/audit/decisionlog"
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/results"
-	"github.com/pemba-authz/pemba/examples"
-	"github.com/pemba-authz/pemba/graph/validationfile"
 	"github.com/pemba-authz/pemba/internal/numfmt"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
-// cacheAgreed is the number of checks on which the two nodes must agree after each measurement.
-const cacheAgreed = 200
-
-// A cacheComparison sends the same checks to a node with a cache and to a node without one.
-type cacheComparison struct {
-	company saasCompany
-	random  *rand.Rand
-	on, off *system
-	// compared counts the checks that compareDecisions has sent. work sums their steps and reads without the cache.
-	compared, work int
+// A cacheLoad is a kind of request, together with the writes that accompany it.
+type cacheLoad struct {
+	op                                 bench.Op
+	checksPerRequest, requestsPerWrite int
 }
 
-// measureCache measures what the decision cache gains on examples/saas.yaml, with and without concurrent writes.
-func measureCache(ctx context.Context, p *publisher, s *results.Section) (err error) {
-	c := &comparison{options: p.options}
-	defer func() { err = errors.Join(err, c.end(ctx)) }()
-	m := cacheComparison{company: saasCompany(p.setting.peerTuples / 200), random: rand.New(rand.NewPCG(1, 1))}
-	tuples := m.company.tuples()
-	if m.on, err = c.startSaaS(ctx, tuples); err != nil {
-		return err
+var (
+	singleChecks = cacheLoad{bench.Check, 1, 200}
+	batchChecks  = cacheLoad{bench.Batch, pageSize, 50}
+)
+
+// cacheAgreed is the number of checks on which the two nodes must agree after each round.
+const cacheAgreed = 100
+
+// measureCache measures what the decision cache gains in each of saasWorkloads, with concurrent writes.
+func measureCache(ctx context.Context, p *publisher, s *results.Section) error {
+	teams := p.setting.peerTuples / 200
+	s.Text = fmt.Sprintf("One customer of `examples/saas.yaml` has %s users, with nested teams, a custom role and suspended members.\n%s\n\n",
+		numfmt.Thousands(float64(teams*usersPerTeam)), saasTraffic)
+	for _, w := range saasWorkloads {
+		s.Text += fmt.Sprintf("- `%s`: %s\n", w.name, w.description)
 	}
-	if m.off, err = c.startSaaS(ctx, tuples, "--cache-size", "0"); err != nil {
-		return err
-	}
-	// A round has a fixed number of checks, so that both nodes get the same ones. In the full setting, it takes
-	// each node less than a second.
-	checks := map[bench.Op]int{bench.Check: p.setting.peerTuples / 5, bench.Batch: p.setting.peerTuples}
-	rounds, warmUp := 2*p.setting.rounds+1, 10*p.setting.peerTuples
-	if err := runChecks(ctx, newCacheRunner(m.on, bench.Batch), m.company.checks(m.random, warmUp), 0); err != nil {
-		return err
-	}
-	table := "| Request | Writes per second | Hit rate | Cache on | Cache off | Relative throughput |\n|---|---:|---:|---:|---:|---:|\n"
-	for _, writes := range []int{0, 1, 100} {
-		for _, op := range []bench.Op{bench.Check, bench.Batch} {
-			on, off, err := m.measure(ctx, op, rounds, checks[op], writes)
-			if err != nil {
-				return fmt.Errorf("%s with %d writes per second: %w", op, writes, err)
-			}
-			hits, ratio := formatShare(hitRate(on)), formatShare(on.figures(0).ratio(off.figures(0)))
-			table += fmt.Sprintf("| %s | %d | %s | %s | %s | %s |\n", op, writes, hits, on.figures(0).cell(), off.figures(0).cell(), ratio)
-			row := fmt.Sprintf("(%s, writes per second: %d)", op, writes)
-			s.Figures = append(s.Figures,
-				results.Figure{Name: fmt.Sprint(op, "-hits-", writes), Value: hits, Meaning: "hit rate " + row},
-				results.Figure{Name: fmt.Sprint(op, "-ratio-", writes), Value: ratio, Meaning: "throughput relative to no cache " + row})
+	s.Text += fmt.Sprintf("\nOne node has the default cache, warmed with %s checks, and the other runs with `--cache-size 0`. They take turns with %d callers.\n"+
+		"Each round draws new requests and sends them to both, with one write per %d single checks or per %d batches of %d.\n"+
+		"After each round, the nodes agreed on %d more checks. Relative throughput is the median of the per-round ratios.\n"+
+		"Work is the average number of steps and reads per check. It excludes the validation of cached results.\n\n"+
+		"| Workload | Request | Rounds | Checks per second, cache off | Cache on | Relative throughput | Work, cache off | Cache on |\n"+
+		"|---|---|---:|---:|---:|---:|---:|---:|\n",
+		numfmt.Thousands(float64(p.setting.peerTuples)), matchupCallers, singleChecks.requestsPerWrite, batchChecks.requestsPerWrite, pageSize, cacheAgreed)
+	for _, w := range saasWorkloads {
+		m := cacheComparison{publisher: p, company: newSaaSCompany(w, teams)}
+		if err := m.run(ctx, s); err != nil {
+			return fmt.Errorf("%s: %w", w.name, err)
 		}
 	}
-	count := func(n int) string { return numfmt.Thousands(float64(n)) }
-	s.Text = fmt.Sprintf("One customer of `examples/saas.yaml` has %s users and %s tuples, with nested teams, a custom role and suspended members.\n"+
-		"%s Without the cache, a check takes %d steps and reads on average. The cache stores a check on its second walk,\n"+
-		"if it takes at least 40 or evaluates a caveat.\n\n"+
-		"One node has the default cache, warmed with %s checks, and the other has none. They alternate for %d rounds with %d callers. Each round\n"+
-		"draws %s single checks, or %s in batches of 100, and sends them to both. Each write creates a document, which invalidates all cached\n"+
-		"document checks. Each round begins with a write, so rounds that are shorter than a second exceed one write per second.\n"+
-		"The nodes agreed on a sample of %s checks.\n"+
-		"Each cell shows requests per second / p99 latency / CPU time per request. The ratio is the median of the per-round ratios.\n\n%s",
-		count(m.company.users()), count(len(tuples)), saasTraffic, m.work/m.compared, count(warmUp), rounds, matchupCallers,
-		count(checks[bench.Check]), count(checks[bench.Batch]), count(m.compared), table)
 	return nil
 }
 
-// startSaaS starts a node with the schema of examples/saas.yaml and the given tuples. It runs until c.end is called.
-func (c *comparison) startSaaS(ctx context.Context, tuples []tuple.Tuple, flags ...string) (*system, error) {
-	file, err := validationfile.Options{}.Parse("saas.yaml", []byte(examples.SaaS))
+// A cacheComparison sends the same checks and writes to a node with a cache and to a node without one.
+type cacheComparison struct {
+	*publisher
+	company *saasCompany
+	on, off *pembaServer
+}
+
+// run starts the two nodes, and adds the workload's rows to s.
+func (m *cacheComparison) run(ctx context.Context, s *results.Section) (err error) {
+	c := &comparison{options: m.options}
+	defer func() { err = errors.Join(err, c.end(ctx)) }()
+	if m.on, err = c.startSaaS(ctx, m.company); err != nil {
+		return err
+	}
+	if m.off, err = c.startSaaS(ctx, m.company, "--cache-size", "0"); err != nil {
+		return err
+	}
+	// The tuples would slow down the load generator's garbage collector.
+	m.company.tuples = nil
+
+	warmUp := m.draw(batchChecks, m.setting.peerTuples)
+	if _, err := warmUp.send(ctx, m.on); err != nil {
+		return err
+	}
+	// The other node has no cache to fill, but it needs the same writes.
+	warmUp.requests = warmUp.requests[:len(warmUp.writes)]
+	if _, err := warmUp.send(ctx, m.off); err != nil {
+		return err
+	}
+	if !m.company.hasPages {
+		if err := m.measure(ctx, s, singleChecks, m.setting.peerTuples/50); err != nil {
+			return err
+		}
+	}
+	return m.measure(ctx, s, batchChecks, 4*m.setting.peerTuples/50)
+}
+
+// startSaaS starts a node with the company's schema and tuples. It runs until c.end is called.
+func (c *comparison) startSaaS(ctx context.Context, company *saasCompany, flags ...string) (*pembaServer, error) {
+	schema, err := company.schema()
 	if err != nil {
 		return nil, err
 	}
@@ -96,96 +106,143 @@ func (c *comparison) startSaaS(ctx context.Context, tuples []tuple.Tuple, flags 
 		return nil, err
 	}
 	c.cleanups = append(c.cleanups, server.close)
-	if _, err := pb.NewSchemaServiceClient(server.conns[0]).WriteSchema(ctx, &pb.WriteSchemaRequest{Schema: file.Schema.Text}); err != nil {
+	if _, err := pb.NewSchemaServiceClient(server.conns[0]).WriteSchema(ctx, &pb.WriteSchemaRequest{Schema: schema}); err != nil {
 		return nil, fmt.Errorf("write the schema: %w", err)
 	}
-	for part := range slices.Chunk(tuples, 4000) {
+	for part := range slices.Chunk(company.tuples, 4000) {
 		if err := server.clients()[0].Write(part, nil)(ctx); err != nil {
 			return nil, fmt.Errorf("write the tuples: %w", err)
 		}
 	}
-	return &system{backend: server, pids: []int{node.Process().Pid}}, nil
+	return server, nil
 }
 
-// connsOf returns the connections to s, which must come from startSaaS.
-func connsOf(s *system) []*grpc.ClientConn { return s.backend.(*pembaServer).conns }
-
-func newCacheRunner(s *system, op bench.Op) *runner {
-	return &runner{meter: &meter{}, system: s, load: bench.Load{Conns: connsOf(s), Op: op, Callers: matchupCallers}}
-}
-
-// measure runs rounds of n checks on both nodes, with the given number of writes per second. Every round draws
-// new checks, because replaying a list would inflate the hit rate.
-func (m *cacheComparison) measure(ctx context.Context, op bench.Op, rounds, n, writes int) (on, off *runner, err error) {
-	on, off = newCacheRunner(m.on, op), newCacheRunner(m.off, op)
-	order := []*runner{on, off}
-	var lines []decisionlog.Line
-	for range rounds {
-		lines = m.company.checks(m.random, n)
-		for _, r := range order {
-			if err := runChecks(ctx, r, lines, writes); err != nil {
-				return nil, nil, err
+// measure runs rounds of n checks on both nodes, and adds a row to s. The full setting runs at least seven
+// rounds. Fast workloads run more, because short rounds vary more.
+func (m *cacheComparison) measure(ctx context.Context, s *results.Section, load cacheLoad, n int) error {
+	type tally struct {
+		figures
+		server        *pembaServer
+		seconds, work float64
+	}
+	on, off := &tally{server: m.on}, &tally{server: m.off}
+	order := []*tally{on, off}
+	minRounds := 2*m.setting.rounds + 1
+	end := time.Now().Add(time.Duration(minRounds) * m.setting.duration)
+	for len(on.Rounds) < minRounds || time.Now().Before(end) {
+		// Every round draws new checks, because replaying a list would favor the cache.
+		round := m.draw(load, n)
+		for _, t := range order {
+			start := time.Now()
+			all, err := round.send(ctx, t.server)
+			if err != nil {
+				return err
+			}
+			seconds := time.Since(start).Seconds()
+			t.Rounds = append(t.Rounds, float64(n)/seconds)
+			t.seconds += seconds
+			for _, r := range all {
+				t.work += float64(r.GetCost().GetSteps() + r.GetCost().GetReads())
 			}
 		}
 		slices.Reverse(order)
+		if err := m.compareDecisions(ctx, load); err != nil {
+			return err
+		}
 	}
-	if hitRate(off) > 0 {
-		return nil, nil, errors.New("the node without a cache reported checks without a cost, so the hit rate would be wrong")
-	}
-	return on, off, m.compareDecisions(ctx, lines[len(lines)-cacheAgreed:])
+	name, checks, ratio := m.company.name, float64(n*len(on.Rounds)), on.ratio(&off.figures)
+	s.Text += fmt.Sprintf("| %s | %s | %d | %s | %s | %.2f | %.0f | %.0f |\n", name, load.op, len(on.Rounds),
+		numfmt.Thousands(checks/off.seconds), numfmt.Thousands(checks/on.seconds), ratio, off.work/checks, on.work/checks)
+	s.Figures = append(s.Figures, results.Figure{Name: fmt.Sprint(name, "-", load.op), Value: formatShare(ratio), Meaning: "throughput relative to no cache"})
+	return nil
 }
 
-// runChecks sends each line once, as one round of r. Meanwhile, it creates the given number of documents per second.
-func runChecks(ctx context.Context, r *runner, lines []decisionlog.Line, writes int) (err error) {
-	r.load.Queries, err = bench.NewTraffic(lines)
-	if err != nil {
+// compareDecisions returns an error unless both nodes make the same decisions. It sends no writes, because a
+// check could see a concurrent write on only one of the nodes.
+func (m *cacheComparison) compareDecisions(ctx context.Context, load cacheLoad) error {
+	checks := m.company.checks(cacheAgreed)
+	sample := cacheRound{requests: slices.Collect(slices.Chunk(checks, load.checksPerRequest))}
+	on, errOn := sample.send(ctx, m.on)
+	off, errOff := sample.send(ctx, m.off)
+	if err := errors.Join(errOn, errOff); err != nil {
 		return err
 	}
-	r.load.Requests = int64(len(lines) / r.load.ChecksPerRequest())
-	if writes == 0 {
-		return r.run(ctx)
-	}
-	done := make(chan error, 1)
-	go func() { done <- r.run(ctx) }()
-	client := r.system.backend.clients()[0]
-	for tick := time.Tick(time.Second / time.Duration(writes)); ; {
-		if err := client.Write(newDocument(time.Now().UnixNano()), nil)(ctx); err != nil {
-			return errors.Join(err, <-done)
+	for i, check := range checks {
+		if on[i].GetDecision() != off[i].GetDecision() {
+			return fmt.Errorf("%v: got %s with the cache and %s without it", check, on[i].GetDecision(), off[i].GetDecision())
 		}
-		select {
-		case err := <-done:
-			return err
-		case <-tick:
-		}
-	}
-}
-
-// compareDecisions returns an error unless both nodes make the same decision for each line.
-func (m *cacheComparison) compareDecisions(ctx context.Context, lines []decisionlog.Line) error {
-	for _, l := range lines {
-		q := bench.Query{Object: l.Object, Permission: l.Permission, Subject: l.Subject}
-		request := q.Request("")
-		request.ContextJson = l.Context
-		on, errOn := pb.NewPermissionServiceClient(connsOf(m.on)[0]).Check(ctx, request)
-		off, errOff := pb.NewPermissionServiceClient(connsOf(m.off)[0]).Check(ctx, request)
-		if err := errors.Join(errOn, errOff); err != nil {
-			return err
-		}
-		if on.GetDecision() != off.GetDecision() {
-			return fmt.Errorf("%s: got %s with the cache and %s without it", q, on.GetDecision(), off.GetDecision())
-		}
-		m.compared++
-		m.work += int(off.GetCost().GetSteps() + off.GetCost().GetReads())
 	}
 	return nil
 }
 
-// hitRate returns the share of r's checks that the node served from its cache.
-func hitRate(r *runner) float64 {
-	var cached, checks int64
-	for _, cost := range bench.Summarize(r.rounds).Costs {
-		cached += cost.Cached
-		checks += cost.Checks
+// A cacheRound holds requests, and writes that are spread evenly among them. It has at most one write per
+// request. Unlike a fixed write rate, this gives a fast and a slow node the same work.
+type cacheRound struct {
+	requests [][]*pb.BatchCheckItem
+	writes   []saasWrite
+}
+
+// draw returns a round of n checks.
+func (m *cacheComparison) draw(load cacheLoad, n int) cacheRound {
+	r := cacheRound{requests: slices.Collect(slices.Chunk(m.company.checks(n), load.checksPerRequest))}
+	for range max(1, len(r.requests)/load.requestsPerWrite) {
+		r.writes = append(r.writes, m.company.write())
 	}
-	return float64(cached) / float64(checks)
+	return r
+}
+
+// send sends the round from concurrent callers, and returns the results in the order of the checks.
+func (r cacheRound) send(ctx context.Context, server *pembaServer) ([]*pb.BatchCheckResult, error) {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var (
+		callers sync.WaitGroup
+		next    atomic.Int64
+		// writing guards written. It also keeps the writes in order, so that both nodes end up with the same tuples.
+		writing sync.Mutex
+		written int
+	)
+	writeNext := func() error {
+		writing.Lock()
+		defer writing.Unlock()
+		w := r.writes[written]
+		written++
+		return server.clients()[0].Write(w.touch, w.remove)(ctx)
+	}
+	all := make([][]*pb.BatchCheckResult, len(r.requests))
+	for caller := range matchupCallers {
+		client := pb.NewPermissionServiceClient(server.conns[caller%len(server.conns)])
+		callers.Go(func() {
+			for i := int(next.Add(1)) - 1; i < len(all) && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
+				var err error
+				if isWriteDue := i*len(r.writes)%len(all) < len(r.writes); isWriteDue {
+					err = writeNext()
+				}
+				if err == nil {
+					all[i], err = sendChecks(ctx, client, r.requests[i])
+				}
+				if err != nil {
+					fail(err)
+				}
+			}
+		})
+	}
+	callers.Wait()
+	return slices.Concat(all...), context.Cause(ctx)
+}
+
+// sendChecks sends one check with Check, or several with BatchCheck. It fails if any of them fails.
+func sendChecks(ctx context.Context, client pb.PermissionServiceClient, checks []*pb.BatchCheckItem) ([]*pb.BatchCheckResult, error) {
+	if len(checks) == 1 {
+		q := checks[0]
+		r, err := client.Check(ctx, &pb.CheckRequest{Object: q.Object, Permission: q.Permission, Subject: q.Subject, ContextJson: q.ContextJson})
+		return []*pb.BatchCheckResult{{Decision: r.GetDecision(), Cost: r.GetCost()}}, err
+	}
+	response, err := client.BatchCheck(ctx, &pb.BatchCheckRequest{Items: checks})
+	for i, r := range response.GetResults() {
+		if r.GetError() != nil {
+			return nil, fmt.Errorf("%v: %s", checks[i], r.GetError().GetMessage())
+		}
+	}
+	return response.GetResults(), err
 }
