@@ -61,55 +61,6 @@ var hot = []struct{ name, query, want string }{
 	{"DeniedKnown", "instance:i#view@user:banned", "denied"},
 }
 
-func BenchmarkCheckResolved(b *testing.B) {
-	w := benchWorld(b)
-	ctx, v := context.Background(), w.view()
-	for _, h := range hot {
-		b.Run(h.name, func(b *testing.B) {
-			q := w.query(h.query)
-			r, err := w.graph.Resolve(context.Background(), v, q)
-			if got := outcome(w.runQuery(q)); err != nil || got != h.want {
-				b.Fatal(got, err)
-			}
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, err := w.graph.CheckResolved(ctx, v, &r); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}
-
-func BenchmarkCheck(b *testing.B) {
-	w := benchWorld(b)
-	ctx, v := context.Background(), w.view()
-	for _, h := range hot[:2] {
-		b.Run(h.name, func(b *testing.B) {
-			q := w.query(h.query)
-			b.ReportAllocs()
-			for b.Loop() {
-				if _, err := w.graph.Check(ctx, v, q); err != nil {
-					b.Fatal(err)
-				}
-			}
-		})
-	}
-}
-
-// BenchmarkCaveat measures a check that passes through one tuple with a caveat.
-func BenchmarkCaveat(b *testing.B) {
-	w := newWorld(b, conditionalSchema, `doc:a#viewer@user:ann[over:{"limit":18}]`)
-	ctx, v := context.Background(), w.view()
-	q := w.query(`doc:a#viewer@user:ann {"age":20}`)
-	b.ReportAllocs()
-	for b.Loop() {
-		if a, err := w.graph.Check(ctx, v, q); err != nil || a.Decision != Allowed {
-			b.Fatal(a, err)
-		}
-	}
-}
-
 // A check with several subjects does not allocate, even if no tuple names some of them.
 func TestCheck_SetsOfSubjectsAllocateNothing(t *testing.T) {
 	w := newWorld(t, `
