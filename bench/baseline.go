@@ -21,12 +21,18 @@ const (
 	// TooNoisy means that the runs vary too much to judge a large regression. Such a regression must not pass
 	// as WithinNoise, because the variation may itself come from a failing server.
 	TooNoisy Verdict = "too_noisy"
-	// NoiseUnknown means that one of the runs has fewer than MinRounds rounds.
+	// NoiseUnknown means that one of the runs has fewer than MinRounds rounds with requests of the operation.
 	NoiseUnknown Verdict = "noise_unknown"
+	// Stalled means that the server did not respond for a larger share of the run than in the baseline. The
+	// median throughput does not show that, and neither do the percentiles of a closed loop.
+	Stalled Verdict = "stalled"
+	// NotComparable means that the runs have different settings. See Report.Differences.
+	NotComparable Verdict = "not_comparable"
 )
 
 var verdictTexts = map[Verdict]string{
 	WithinNoise: "within the noise", Tolerated: "within the tolerance", TooNoisy: "too noisy to tell", NoiseUnknown: "noise unknown",
+	NotComparable: "not comparable",
 }
 
 // String returns the verdict as tables show it.
@@ -39,12 +45,16 @@ const MinRounds = 3
 const errorTolerance = 0.001
 
 // A regression above these limits is never excused as noise. Its verdict is TooNoisy instead of WithinNoise.
-// maxExcusedErrors is the limit for the success ratio, and maxExcused for all other metrics. Like
-// Change.Noise, they are fractions.
+// maxExcusedErrors is the limit for the success ratio, and maxExcused for throughput and the p50. The p99
+// varies more between runs, so its limit is just below a doubling. Like Change.Noise, they are fractions.
 const (
 	maxExcused       = 0.5
+	maxExcusedP99    = 0.9
 	maxExcusedErrors = 0.01
 )
+
+// maxExcusedStalls is the share of a run that may be spent in stalls, in addition to the baseline's share.
+const maxExcusedStalls = 0.05
 
 // A Figure names a metric that Report.Compare compares.
 type Figure string
@@ -64,11 +74,13 @@ func (f Figure) String() string { return cmp.Or(figureTexts[f], string(f)) }
 
 // A Change compares one figure of a Series with the same figure in an earlier report.
 type Change struct {
-	Op      Op     `json:"operation"`
+	Op Op `json:"operation"`
+	// Part is set if the figure describes one operation of a mix.
+	Part    Op     `json:"part,omitempty"`
 	Callers int    `json:"callers"`
 	Figure  Figure `json:"metric"`
-	// Before and After are the figure's old and new values. Each is the median of all rounds. FigureSuccess
-	// uses the mean instead, because a median would hide errors that occur in only one round.
+	// Before and After are the figure's old and new values. They are those of the Series. FigureSuccess
+	// is the mean of the rounds, because a median would hide errors that occur in only one round.
 	Before float64 `json:"before"`
 	After  float64 `json:"after"`
 	// Noise is the relative difference between Before and After that chance alone could explain. It is a
@@ -86,49 +98,121 @@ func (r *Report) Find(op Op, callers int) *Series {
 	return &r.Series[i]
 }
 
-// Compare compares r with an earlier report, series by series. It skips series that the earlier report lacks.
-// A relative change in throughput or latency counts as better or worse only if it exceeds tolerance.
+// Compare compares r with an earlier report, series by series, including each operation of a mix. It skips
+// series that the earlier report lacks. A relative change in throughput or latency counts as better or worse
+// only if it exceeds tolerance. Neither report may be partial.
 func (r *Report) Compare(before *Report, tolerance float64) (all []Change) {
 	for _, now := range r.Series {
 		old := before.Find(now.Op, now.Callers)
 		if old == nil {
 			continue
 		}
-		for _, f := range []struct {
-			figure         Figure
-			value          func(*Result) float64
-			center         func([]float64) float64
-			tolerance      float64
-			isHigherBetter bool
-		}{
-			{FigureRate, func(r *Result) float64 { return r.PerSecond }, median, tolerance, true},
-			{FigureP50, func(r *Result) float64 { return float64(r.P50) }, median, tolerance, false},
-			{FigureP99, func(r *Result) float64 { return float64(r.P99) }, median, tolerance, false},
-			{FigureSuccess, (*Result).successShare, mean, errorTolerance, true},
-		} {
-			if f.figure == FigureSuccess && old.Errors()+now.Errors() == 0 {
-				continue
+		all = append(all, compareSeries(Change{Op: now.Op, Callers: now.Callers}, *old, now, tolerance)...)
+		for _, part := range now.Parts {
+			var oldPart Series
+			if i := slices.IndexFunc(old.Parts, func(s Series) bool { return s.Op == part.Op }); i >= 0 {
+				oldPart = old.Parts[i]
 			}
-			a, b := old.values(f.value), now.values(f.value)
-			c := Change{Op: now.Op, Callers: now.Callers, Figure: f.figure, Before: f.center(a), After: f.center(b), Verdict: NoiseUnknown}
-			if min(len(a), len(b)) >= MinRounds {
-				c.Noise = noise(a, b)
-				c.Verdict = c.judge(f.tolerance, f.isHigherBetter)
-			}
-			all = append(all, c)
+			all = append(all, compareSeries(Change{Op: now.Op, Part: part.Op, Callers: now.Callers}, oldPart, part, tolerance)...)
+		}
+	}
+	if len(r.Differences(before)) > 0 {
+		for i := range all {
+			all[i].Verdict = NotComparable
 		}
 	}
 	return all
 }
 
-func (c *Change) judge(tolerance float64, isHigherBetter bool) Verdict {
-	exceeds := func(share float64) bool { return max(c.Before, c.After) > min(c.Before, c.After)*(1+share) }
-	isTolerated := math.Abs(c.After-c.Before) <= tolerance*c.Before
-	isBetter := (c.After > c.Before) == isHigherBetter
-	excused := maxExcused
-	if c.Figure == FigureSuccess {
-		excused = maxExcusedErrors
+// compareSeries returns a Change for each figure of two series. Each starts as a copy of key.
+func compareSeries(key Change, old, now Series, tolerance float64) (all []Change) {
+	// A rare operation of a mix may not occur in every round.
+	for _, s := range []*Series{&old, &now} {
+		s.Rounds = slices.DeleteFunc(slices.Clone(s.Rounds), func(r Result) bool { return r.isEmpty() })
 	}
+	compare := func(figure Figure, before, after float64, value func(*Result) float64) Change {
+		c := key
+		c.Figure, c.Before, c.After = figure, before, after
+		c.setVerdict(old.values(value), now.values(value), tolerance)
+		return c
+	}
+	// The throughput of a part is only a random share of the mix's throughput.
+	if key.Part == "" {
+		rate := compare(FigureRate, old.PerSecond, now.PerSecond, func(r *Result) float64 { return r.PerSecond })
+		if rate.Verdict != Worse && rate.Verdict != NoiseUnknown && now.stalledShare() > old.stalledShare()+max(maxExcusedStalls, tolerance) {
+			rate.Verdict = Stalled
+		}
+		all = append(all, rate)
+	}
+	all = append(all,
+		compare(FigureP50, old.P50, now.P50, func(r *Result) float64 { return float64(r.P50) }),
+		compare(FigureP99, old.P99, now.P99, func(r *Result) float64 { return float64(r.P99) }))
+	if old.Errors()+now.Errors() > 0 {
+		success := (*Result).successShare
+		all = append(all, compare(FigureSuccess, mean(old.values(success)), mean(now.values(success)), success))
+	}
+	return all
+}
+
+// stalledShare returns the share of the time that s spent in the longest stall of each round.
+func (s *Series) stalledShare() float64 {
+	var stalled, total float64
+	for _, r := range s.Rounds {
+		total += r.Seconds
+		if r.Stall != nil {
+			stalled += r.Stall.Seconds
+		}
+	}
+	return stalled / max(total, 1e-6)
+}
+
+// setVerdict sets c.Noise and c.Verdict. a and b hold the figure's value in each round of the two runs.
+//
+// One bad round can dominate a percentile of all requests, and the machine may be its cause. So a percentile is
+// better or worse only if the median round agrees. For example, if the rounds' p99 was always 2 ms and is now
+// 2, 2, 900, 2 and 2 ms, the verdict is TooNoisy.
+func (c *Change) setVerdict(a, b []float64, tolerance float64) {
+	if min(len(a), len(b)) < MinRounds {
+		c.Verdict = NoiseUnknown
+		return
+	}
+	c.Noise = noise(a, b)
+	c.Verdict = c.judge(tolerance)
+	if c.Figure != FigureP50 && c.Figure != FigureP99 {
+		return
+	}
+	medians := *c
+	medians.Before, medians.After = median(a), median(b)
+	switch typical := medians.judge(tolerance); {
+	case typical == c.Verdict:
+		// The median round confirms the verdict.
+	case typical == Worse || typical == TooNoisy:
+		// A stall in the baseline must not hide a regression.
+		c.Verdict = TooNoisy
+	case c.Verdict == Better || c.Verdict == Worse:
+		// The change comes from a few rounds, so all of it counts as noise.
+		c.Noise = c.size()
+		c.Verdict = c.judge(tolerance)
+	}
+}
+
+// size returns the difference between c.Before and c.After, as a fraction of the smaller value.
+func (c *Change) size() float64 {
+	return math.Abs(c.After-c.Before) / max(min(c.Before, c.After), 1e-6)
+}
+
+func (c *Change) judge(tolerance float64) Verdict {
+	excused := maxExcused
+	switch c.Figure {
+	case FigureP99:
+		excused = maxExcusedP99
+	case FigureSuccess:
+		excused, tolerance = maxExcusedErrors, errorTolerance
+	}
+	exceeds := func(share float64) bool { return c.size() > share }
+	isTolerated := math.Abs(c.After-c.Before) <= tolerance*c.Before
+	isHigherBetter := c.Figure == FigureRate || c.Figure == FigureSuccess
+	isBetter := (c.After > c.Before) == isHigherBetter
 	switch {
 	case !exceeds(c.Noise) && exceeds(excused) && !isBetter && !isTolerated:
 		return TooNoisy
@@ -226,6 +310,7 @@ func (r *Report) conditions() []condition {
 	return []condition{
 		{"data", data}, {"consistency", r.Consistency}, {"rate", r.Rate}, {"batch", r.Batch}, {"requests in flight", r.InFlight}, {"mix", r.Mix},
 		{"Zipf exponent", r.Skew}, {"connections", r.Connections}, {"nodes", len(r.Addrs)}, {"server", r.Server},
+		{"written relation", cmp.Or(r.WriteRelation, "none")},
 		{"load generator", fmt.Sprintf("%d CPUs (%s)", r.Machine.CPUs, r.Machine.CPU)},
 	}
 }

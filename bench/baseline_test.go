@@ -15,7 +15,14 @@ func reportWith(set func(*Result, float64), values ...float64) *Report {
 		set(&r, v)
 		rounds = append(rounds, r)
 	}
-	return &Report{Series: []Series{Summarize(rounds)}}
+	s := Series{Op: Check, Callers: 1, Rounds: rounds, P50: 100}
+	s.PerSecond = median(s.values(func(r *Result) float64 { return r.PerSecond }))
+	for _, r := range rounds {
+		// The worst round dominates the overall p99.
+		s.P99 = max(s.P99, float64(r.P99))
+		s.Overloaded += r.Overloaded
+	}
+	return &Report{Series: []Series{s}}
 }
 
 func setRate(r *Result, v float64) { r.PerSecond = v }
@@ -45,6 +52,10 @@ func TestCompare_JudgesAChangeByNoiseAndTolerance(t *testing.T) {
 		{FigureSuccess, []float64{0, 0, 0}, []float64{1000, 100, 4000}, TooNoisy},
 		{FigureRate, []float64{99, 100, 101}, []float64{100, 2, 5}, TooNoisy},
 		{FigureP99, []float64{99, 100, 101}, []float64{100, 9000, 3000, 200, 5000}, TooNoisy},
+		{FigureP99, []float64{100, 100, 100}, []float64{100, 100, 200, 100, 100}, TooNoisy},
+		{FigureP99, []float64{100, 100, 100}, []float64{100, 100, 140, 100, 100}, WithinNoise},
+		{FigureP99, []float64{100, 100, 9000, 100, 100}, []float64{100, 100, 100}, WithinNoise},
+		{FigureP99, []float64{100, 100, 9000, 100, 100}, []float64{300, 300, 300}, TooNoisy},
 		{FigureRate, []float64{100, 2, 5}, []float64{99, 100, 101}, WithinNoise},
 	} {
 		var got Verdict

@@ -8,8 +8,8 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/internal/wait"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // A request generates and sends one caller's requests for one operation. It is reused for each request in
@@ -24,14 +24,8 @@ type request interface {
 	String() string
 }
 
-// A writer is a request that creates tuples, which cleanUp deletes after the run.
-type writer interface {
-	cleanUp(ctx context.Context) error
-}
-
 // A singleCaller sends one request at a time and waits for its response.
 type singleCaller struct {
-	load   *Load
 	route  *route
 	random *rand.Rand
 	mix    Mix
@@ -57,24 +51,33 @@ func (c *singleCaller) run(ctx context.Context, p *schedule) error {
 		if !ok {
 			return nil
 		}
-		err := c.requests[i].do(ctx, due, c.tally[i])
-		// If Load.Retry is set, retry after a temporary failure, using the next connection.
-		for err != nil && c.load.Retry && ctx.Err() == nil && !isRejected(err) && failover.IsTemporary(err) {
-			c.tally[i].failed++
-			c.route.index++
-			wait.Sleep(ctx, rejectionDelay)
-			err = c.requests[i].do(ctx, due, c.tally[i])
-		}
+		err := c.send(ctx, c.requests[i], due, c.tally[i])
 		switch {
 		case err == nil:
 			// The request succeeded, and its response is already recorded.
-		case ctx.Err() != nil:
-			return ctx.Err()
 		case isRejected(err):
-			c.tally[i].overloaded++
+			c.tally[i].countError(&c.tally[i].overloaded)
 			wait.Sleep(ctx, rejectionDelay)
 		default:
+			c.tally[i].recordUnanswered(time.Since(due))
 			return fmt.Errorf("%s: %w", c.requests[i], err)
+		}
+	}
+}
+
+// send sends the prepared request r. With Load.Retry, it retries temporary failures on other connections.
+func (c *singleCaller) send(ctx context.Context, r request, due time.Time, tally *stats) error {
+	c.route.begin()
+	for {
+		err := r.do(ctx, due, tally)
+		if err != nil && ctx.Err() == nil && !isRejected(err) {
+			tally.countError(&tally.failed)
+		}
+		if !c.route.canRetry(ctx, err) {
+			return err
+		}
+		if err := c.route.failOver(ctx, err); err != nil {
+			return err
 		}
 	}
 }
@@ -83,7 +86,7 @@ func (c *singleCaller) allStats() []*stats { return c.tally }
 
 func (c *singleCaller) cleanUp(ctx context.Context) error {
 	for _, r := range c.requests {
-		if w, ok := r.(writer); ok {
+		if w, ok := r.(*foreignWrite); ok {
 			return w.cleanUp(ctx)
 		}
 	}
@@ -91,7 +94,7 @@ func (c *singleCaller) cleanUp(ctx context.Context) error {
 }
 
 // request returns a request that performs op with pemba's native API.
-func (l *Load) request(op Op, conn grpc.ClientConnInterface, source *Source, random *rand.Rand) request {
+func (l *Load) request(op Op, caller int, conn grpc.ClientConnInterface, source *Source, random *rand.Rand) request {
 	batch := l.batchOf(op)
 	switch op {
 	case Batch, BatchEcho:
@@ -99,7 +102,7 @@ func (l *Load) request(op Op, conn grpc.ClientConnInterface, source *Source, ran
 	case ListObjects, ListSubjects:
 		return newListRequest(l, op, conn, source, random)
 	case Write:
-		return newWriteRequest(l, conn, batch)
+		return &writeRequest{scratchWriter: l.Scratch.writer(caller), client: pb.NewTupleServiceClient(conn), scratch: l.Scratch, batch: batch}
 	}
 	return newCheckRequest(l, op, conn, source)
 }

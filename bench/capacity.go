@@ -84,30 +84,38 @@ func (b Bound) exceeded(r *Result) Excess {
 //
 // A failed run is repeated, so that a single stall does not end the search. The run at the final rate is also
 // repeated, because a server may tolerate a short burst that it cannot sustain.
+//
+// If a run stops early, FindCapacity returns its error together with the search so far, whose Rate is not
+// confirmed. The Capacity is nil if nothing was measured.
 func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error) {
 	c := &Capacity{Bound: bound}
 	minRate := minArrivals / load.Duration.Seconds()
 	if load.Rate == 0 {
 		load.Rate = max(firstRate, math.Ceil(minRate))
 	}
-	load.Retry = true
+	load.Retry = len(load.Conns) > 0
 	load.lateAfter = bound.P99 / 2
 	if err := warmUp(ctx, load, []Op{load.Op}); err != nil {
 		return nil, err
 	}
 	var s rateSearch
+	var failure error
 	for ok := true; ok; load.Rate, ok = s.next(minRate) {
-		step, err := c.run(ctx, load)
-		if err == nil && step.Exceeded != "" {
-			step, err = c.run(ctx, load)
+		var step Step
+		step, failure = c.run(ctx, load)
+		if failure == nil && step.Exceeded != "" {
+			step, failure = c.run(ctx, load)
 		}
-		if err != nil {
-			return nil, err
+		if failure != nil {
+			break
 		}
 		s.add(step)
 	}
+	if len(c.Steps) == 0 {
+		return nil, failure
+	}
 	c.FailedRate, c.Exceeded = s.failed.Offered, s.failed.Exceeded
-	best := s.failed
+	best := c.Steps[len(c.Steps)-1]
 	if len(s.held) > 0 {
 		best = s.held[len(s.held)-1]
 		c.Rate = best.Offered
@@ -115,6 +123,9 @@ func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error
 	c.Best = Summarize([]Result{best.Result})
 	if err := c.Best.verify(load.Queries.population); err != nil {
 		return nil, err
+	}
+	if failure != nil {
+		return c, failure
 	}
 	return c, c.findLimit(ctx, load, &s.failed)
 }
@@ -165,7 +176,9 @@ func (s *rateSearch) next(minRate float64) (rate float64, ok bool) {
 func (c *Capacity) run(ctx context.Context, load Load) (Step, error) {
 	r, err := load.Run(ctx)
 	step := Step{r, c.exceeded(&r)}
-	c.Steps = append(c.Steps, step)
+	if err == nil || !r.isEmpty() {
+		c.Steps = append(c.Steps, step)
+	}
 	return step, err
 }
 

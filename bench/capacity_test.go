@@ -19,7 +19,11 @@ func inVirtualTime(t *testing.T, f func(*testing.T)) {
 	defer func() { newSleep, usedCPU = preciseSleep, processCPU }()
 	newSleep = func() func(time.Duration) { return func(d time.Duration) { <-time.After(d) } }
 	usedCPU = func() time.Duration { return 0 }
-	virtualnet.InVirtualTime(t, f)
+	virtualnet.InVirtualTime(t, func(t *testing.T) {
+		// The schedule of a run that has stopped early exits only when its next request is due.
+		defer func() { <-time.After(time.Second) }()
+		f(t)
+	})
 }
 
 // queue returns a server that handles one request at a time, at a rate of perSecond. Request number stallAt

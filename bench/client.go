@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/tuple"
@@ -35,7 +36,7 @@ func (l *Load) clientRequest(op Op, c Client, source *Source, random *rand.Rand)
 	case ListObjects, ListSubjects:
 		return &foreignList{foreignRequest: r, list: listing{population: source.population, op: op, random: random, allowsDuplicates: l.AllowDuplicates}}
 	case Write:
-		return &foreignWrite{foreignRequest: r, prefix: writerPrefix(), batch: l.batchOf(op)}
+		return &foreignWrite{foreignRequest: r, prefix: strings.TrimSuffix(newPrefix(), "/"), batch: l.batchOf(op)}
 	}
 	return &foreignCheck{foreignRequest: r}
 }

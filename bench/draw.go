@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -13,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/audit/decisionlog"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -58,6 +61,11 @@ type Draw struct {
 	// time.
 	Checks int
 	Time   time.Duration
+
+	// ReadsAll exempts the reading of tuples from these limits, so that the Draw samples the whole tenant.
+	// Otherwise it may read only the oldest tuples. It then calls OnTruncated, if set, with their description.
+	ReadsAll    bool
+	OnTruncated func(tuplesRead string)
 }
 
 // A drawing holds the state of a Draw while it runs.
@@ -337,28 +345,64 @@ func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, 
 	return n, err
 }
 
-// readIDs reads the tuples that match filter and extracts an ID from each by calling idOf. It returns the IDs
-// without duplicates or wildcards. It stops once the given fraction of the budget is used up.
-func (w *drawing) readIDs(ctx context.Context, filter *pb.TupleFilter, share float64, idOf func(*pb.Tuple) string) (ids []string, err error) {
+// readIDs reads the tuples that match filter and extracts an ID from each by calling idOf. It returns a sample
+// of the IDs, without duplicates or wildcards. Unless w.ReadsAll is set, it stops once the given fraction of
+// the budget is used up.
+func (w *drawing) readIDs(ctx context.Context, filter *pb.TupleFilter, share float64, idOf func(*pb.Tuple) string) ([]string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	limit := resultsPerCheck * max(1, share*float64(w.Checks)-w.spent)
-	stream, err := pb.NewTupleServiceClient(w.Conn).Read(ctx, &pb.ReadRequest{Tenant: w.Tenant, Filter: filter, Limit: uint32(limit)})
+	request := &pb.ReadRequest{Tenant: w.Tenant, Filter: filter}
+	if w.ReadsAll {
+		// Stop the budget's clock during the read.
+		began := time.Now()
+		defer func() { w.start = w.start.Add(time.Since(began)) }()
+	} else {
+		request.Limit = uint32(resultsPerCheck * max(1, share*float64(w.Checks)-w.spent))
+	}
+	stream, err := pb.NewTupleServiceClient(w.Conn).Read(ctx, request)
 	if err != nil {
 		return nil, err
 	}
-	seen := map[string]bool{"*": true}
+	sample := idSample{ids: map[string]uint32{}}
+	read, hasMore := 0, false
 	err = receiveWhile(stream, func(m *pb.ReadResponse) bool {
 		for _, t := range m.GetTuples() {
-			if id := idOf(t); !seen[id] {
-				seen[id] = true
-				ids = append(ids, id)
-			}
+			sample.add(idOf(t))
+		}
+		read += len(m.GetTuples())
+		hasMore = m.GetCursor() != ""
+		if w.ReadsAll {
+			return true
 		}
 		w.spent += float64(len(m.GetTuples())) / resultsPerCheck
-		return len(ids) == 0 || !w.hasSpent(share)
+		return len(sample.ids) == 0 || !w.hasSpent(share)
 	})
-	return ids, err
+	if err == nil && hasMore && w.OnTruncated != nil {
+		side := "an object of type " + filter.GetType()
+		if filter.GetSubject() != nil {
+			side = "a subject of type " + filter.GetSubject().GetType()
+		}
+		w.OnTruncated(fmt.Sprintf("the oldest %s tuples with %s", numfmt.Thousands(read), side))
+	}
+	return slices.Sorted(maps.Keys(sample.ids)), err
+}
+
+// An idSample holds up to maxDrawn distinct IDs. It keeps those whose hash has no bit of mask set, and widens
+// the mask when it is full. So an ID's chance does not depend on when or how often it occurs.
+type idSample struct {
+	// ids maps each ID to its hash.
+	ids  map[string]uint32
+	mask uint32
+}
+
+func (s *idSample) add(id string) {
+	if hash := crc32.ChecksumIEEE([]byte(id)); hash&s.mask == 0 && id != "*" {
+		s.ids[id] = hash
+	}
+	if len(s.ids) > maxDrawn {
+		s.mask = s.mask<<1 | 1
+		maps.DeleteFunc(s.ids, func(_ string, hash uint32) bool { return hash&s.mask != 0 })
+	}
 }
 
 // receiveWhile calls visit for each message of a stream, until the stream ends or visit returns false.

@@ -90,3 +90,41 @@ func TestDraw_MeetsTheShareAndCostsNoMoreThanTheRun(t *testing.T) {
 		}
 	}
 }
+
+func TestDraw_ReadsAllTuplesOrSaysHowMany(t *testing.T) {
+	p := planned(t, Plan{Workload: Docs, Tuples: 5000})
+	q := p.Queries(1, 0).Source().Next()
+	all := map[string]bool{}
+	for stored := range p.Tuples() {
+		if stored.Object.Type == q.Object.Type {
+			all[stored.Object.ID] = true
+		}
+	}
+	conn := serve(t, p, 0, 1)[0]
+	for readsAll, want := range map[bool]string{true: "", false: "the oldest 200 tuples with an object of type " + q.Object.Type} {
+		var got string
+		d := Draw{Conn: conn, Checks: 10, Time: time.Hour, ReadsAll: readsAll, OnTruncated: func(read string) { got = read }}
+		w := drawing{Draw: d, start: time.Now()}
+		ids := harness.Must(w.readIDs(t.Context(), &pb.TupleFilter{Type: q.Object.Type}, 1, func(t *pb.Tuple) string { return t.GetObject().GetId() }))
+		if got != want || (len(ids) == len(all)) != readsAll {
+			t.Errorf("ReadsAll %t: got %d of %d objects and the warning %q, want %q", readsAll, len(ids), len(all), got, want)
+		}
+	}
+}
+
+func TestIDSample_IsBoundedAndPrefersNoAge(t *testing.T) {
+	s := idSample{ids: map[string]uint32{}}
+	for _, age := range []string{"old", "new"} {
+		for i := range 3 * maxDrawn / 2 {
+			s.add(fmt.Sprint(age, i))
+		}
+	}
+	counts := map[string]float64{}
+	for id := range s.ids {
+		counts[id[:3]]++
+	}
+	requireNear(t, "new IDs", counts["new"], counts["old"])
+	if len(s.ids) > maxDrawn {
+		t.Errorf("got %d IDs, want at most %d", len(s.ids), maxDrawn)
+	}
+}

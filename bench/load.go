@@ -24,7 +24,7 @@ type Load struct {
 	// Conns are the connections to pemba. The callers are spread across them. At least one is required unless
 	// Clients is set.
 	Conns []*grpc.ClientConn
-	// Merging holds the clients to use if Op is Merged. Conns must be set as well.
+	// Merging holds the clients to use if Op is Merged. Merging[i] must use the same node as Conns[i].
 	Merging []*client.Client
 	// Clients replace Conns when the load measures another system.
 	Clients []Client
@@ -54,17 +54,19 @@ type Load struct {
 	Queries *Queries
 	// Tenant is the tenant to query. If it is empty, the server uses its default tenant.
 	Tenant string
+	// Scratch supplies the tuples to write. It is required for writes, unless Clients is set.
+	Scratch *Scratch
 	// Verify is the number of results that are sampled for comparison with the reference evaluator.
 	Verify int
 
 	// Consistency is the consistency level of checks and lists. The default is "any". Clients ignore it.
 	Consistency *pb.Consistency
-	// Timeout is how long a run waits for outstanding responses after Duration has passed. If it expires, the
-	// run fails. Zero means no limit.
+	// Timeout is how long a run waits for outstanding responses after Duration has passed, and how long a
+	// request is retried. If it expires, the run fails. Zero means no limit.
 	Timeout time.Duration
 
-	// Retry makes a caller retry a request on the next connection after a temporary failure, as a real client
-	// would. The latency includes all attempts. A failed stream of checks still ends the run.
+	// Retry makes a caller retry a request on another of Conns after a temporary failure, as a real client
+	// would. The latency includes all attempts. A broken stream of checks counts as one failed attempt.
 	Retry bool
 
 	// Fault, if not nil, injects a fault such as killing the leader. It is called once per run, after the
@@ -72,32 +74,43 @@ type Load struct {
 	Fault      func(context.Context) error
 	FaultAfter time.Duration
 
-	// OnProgress receives the number of responses so far, several times per second. OnResult receives the
-	// result of each run. Both are optional, and they are never called concurrently.
-	OnProgress func(responses int64)
-	OnResult   func(*Result)
+	// OnProgress is called once per ProgressInterval. OnResult receives the result of each complete run. Both
+	// are optional, and they are never called concurrently.
+	OnProgress       func(Progress)
+	ProgressInterval time.Duration
+	OnResult         func(*Result)
 
 	// A request counts as late if the schedule releases it more than lateAfter past its due time.
 	lateAfter time.Duration
 }
 
 func (l *Load) validate() error {
-	canWrite := l.Op == Write || l.Op == Mixed && (l.Mix == nil || l.Mix.Has(Write))
 	switch {
 	case len(l.Conns)+len(l.Clients) == 0 || l.Callers < 1 || l.Duration <= 0 && l.Requests <= 0:
 		return errors.New("a load needs a connection, a caller, and a duration or a number of requests")
 	case !l.Op.Valid():
 		return fmt.Errorf("%q is not an operation", l.Op)
-	case l.Op == Merged && len(l.Merging) == 0:
-		return errors.New("a load of merged checks needs a client that merges")
+	case l.Op == Merged && len(l.Merging) != len(l.Conns):
+		return errors.New("a load of merged checks needs a merging client for each connection")
 	case len(l.Clients) > 0 && !slices.Contains(clientOps, l.Op):
 		return fmt.Errorf("%s is an operation of pemba's native API only", l.Op)
-	case l.Queries.traffic != nil && canWrite:
-		return errors.New("a load with queries on your own data does not write")
+	case l.mix().Has(Write) && len(l.Clients) == 0 && l.Scratch == nil:
+		return errors.New("a load that writes needs scratch tuples")
 	case l.Rate > 0 && l.arrivals() < 1:
 		return fmt.Errorf("%g requests/s: not one is due in %s", l.Rate, l.Duration)
 	}
 	return nil
+}
+
+// mix returns the shares of the operations that l sends.
+func (l *Load) mix() Mix {
+	switch {
+	case l.Op != Mixed:
+		return Mix{{Op: l.Op, Weight: 1}}
+	case l.Mix == nil:
+		return DefaultMix()
+	}
+	return l.Mix
 }
 
 func (l *Load) batch() int { return l.batchOf(l.Op) }
@@ -126,6 +139,8 @@ func (l *Load) inFlight() int {
 
 // Run sends the requests and returns their statistics. It stops at the first error, or when ctx is done. A
 // request that the server rejects because of overload is not an error, and is counted in Result.Overloaded.
+//
+// If the run stops early, Run returns the error together with a partial Result.
 func (l *Load) Run(ctx context.Context) (Result, error) {
 	if err := l.validate(); err != nil {
 		return Result{}, err
@@ -164,22 +179,23 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 	stop()
 	cpu = usedCPU() - cpu
 	allAfter, busyAfter := proc.MachineTimes()
-	if err := context.Cause(ctx); err != nil {
-		return Result{}, fmt.Errorf("run %s load: %w", l.Op, err)
-	}
+	failure := context.Cause(ctx)
 
 	// Merge the statistics of the callers.
 	allStats := make([][]*stats, len(callers))
 	for i, c := range callers {
 		allStats[i] = c.allStats()
 	}
-	r := l.summarize(sched, allStats, responseTimes)
+	r := l.summarize(sched, allStats, responseTimes, failure != nil)
 	r.costs = costs
 	r.GeneratorCores = cpu.Seconds() / max(r.Seconds, 1e-6)
 	if allAfter > allBefore {
 		r.MachineBusy = float64(busyAfter-busyBefore) / float64(allAfter-allBefore)
 	}
 	l.Queries.resumeAfter(&r)
+	if failure != nil {
+		return r, fmt.Errorf("run %s load: %w", l.Op, failure)
+	}
 	if l.OnResult != nil {
 		l.OnResult(&r)
 	}
@@ -190,27 +206,35 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 func (l *Load) supervise(ctx context.Context, responseTimes *timeline, fail func(error)) (stop func()) {
 	var progress, fault, timeout <-chan time.Time
 	if l.OnProgress != nil {
-		progress = time.Tick(250 * time.Millisecond)
+		progress = time.Tick(l.ProgressInterval)
 	}
 	if l.Fault != nil {
 		fault = time.After(l.FaultAfter)
 	}
+	patience := l.Timeout
+	if l.Retry && len(l.Conns) > 1 {
+		// Requests to a frozen node fail over only when their connection fails.
+		patience += silenceLimit
+	}
 	if l.Timeout > 0 && l.Duration > 0 {
-		timeout = time.After(l.Duration + l.Timeout)
+		timeout = time.After(l.Duration + patience)
 	}
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
+		lastProgress := time.Now()
 		for {
 			select {
 			case <-progress:
-				l.OnProgress(responseTimes.responses.Load())
+				elapsed := time.Since(lastProgress)
+				lastProgress = time.Now()
+				l.OnProgress(responseTimes.progress.take(elapsed))
 			case <-fault:
 				if err := l.Fault(ctx); err != nil {
 					fail(err)
 				}
 			case <-timeout:
-				fail(fmt.Errorf("requests still have no response %s after the end of the run", l.Timeout))
+				fail(fmt.Errorf("requests still have no response %s after the end of the run", patience))
 			case <-done:
 				return
 			}
@@ -228,11 +252,11 @@ type runner interface {
 	run(ctx context.Context, p *schedule) error
 	// allStats returns the statistics for each operation. It must not be called during run.
 	allStats() []*stats
-	// cleanUp deletes the tuples that the caller has written.
+	// cleanUp deletes the tuples that the caller has written through a Client.
 	cleanUp(ctx context.Context) error
 }
 
-// cleanUp deletes the tuples that the callers have written. Errors are ignored.
+// cleanUp deletes the tuples that the callers have written through a Client. Errors are ignored.
 func cleanUp(ctx context.Context, callers []runner) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 	defer cancel()
@@ -254,15 +278,9 @@ func (l *Load) caller(i int) runner {
 		share = 0
 	}
 	if l.Op.streams() {
-		return newStreamCaller(l, l.Conns[i%len(l.Conns)], source, newStats(l.Op, newSample(l.Op, share, random)))
+		return newStreamCaller(l, newRoute(l, i), source, newStats(l.Op, newSample(l.Op, share, random)))
 	}
-	c := &singleCaller{load: l, route: &route{conns: l.Conns, index: i}, random: random, mix: Mix{{Op: l.Op, Weight: 1}}}
-	if l.Op == Mixed {
-		c.mix = l.Mix
-		if c.mix == nil {
-			c.mix = DefaultMix()
-		}
-	}
+	c := &singleCaller{route: newRoute(l, i), random: random, mix: l.mix()}
 	c.total = c.mix.total()
 	for _, s := range c.mix {
 		// Divide the caller's sample size among the operations by weight, rounding up.
@@ -271,9 +289,9 @@ func (l *Load) caller(i int) runner {
 		if len(l.Clients) > 0 {
 			c.requests = append(c.requests, l.clientRequest(s.Op, l.Clients[i%len(l.Clients)], source, random))
 		} else if s.Op == Merged {
-			c.requests = append(c.requests, &mergedRequest{client: l.Merging[i%len(l.Merging)], load: l, source: source})
+			c.requests = append(c.requests, &mergedRequest{route: c.route, load: l, source: source})
 		} else {
-			c.requests = append(c.requests, l.request(s.Op, c.route, source, random))
+			c.requests = append(c.requests, l.request(s.Op, i, c.route, source, random))
 		}
 	}
 	return c

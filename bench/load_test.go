@@ -24,7 +24,7 @@ func TestMeasure_EveryOperationIsVerified(t *testing.T) {
 		rounds = 1
 	}
 	p := population(t, 2*MinTuples, 1)
-	load := Load{Conns: serve(t, p, 0, 2), Callers: 3, Requests: 150, Batch: 7, Queries: p.Queries(1, 0), Verify: 60}
+	load := Load{Conns: serve(t, p, 0, 2), Callers: 3, Requests: 150, Batch: 7, Queries: p.Queries(1, 0), Verify: 60, Scratch: p.NewScratch("")}
 	load.Merging = merging(t, load.Conns)
 	series, err := Measure(t.Context(), load, Ops, rounds)
 	if err != nil {
@@ -56,6 +56,7 @@ func TestMeasure_EveryOperationIsVerified(t *testing.T) {
 func TestMeasure_AMixedLoadIsBrokenDown(t *testing.T) {
 	p := population(t, MinTuples, 1)
 	load := Load{Conns: serve(t, p, 0, 1), Mix: Mix{{Check, 80}, {ListSubjects, 0}, {Write, 20}}, Callers: 2, Requests: 500, Queries: p.Queries(1, 0)}
+	load.Scratch = p.NewScratch("")
 	series, err := Measure(t.Context(), load, []Op{Mixed}, 1)
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +90,7 @@ func TestLoad_EndsWithTheErrorOfACall(t *testing.T) {
 	p := population(t, MinTuples, 1)
 	conns := serve(t, p, 0, 1)
 	for _, op := range []Op{Check, Batch, Stream, ListObjects, ListSubjects, Write, Mixed} {
-		load := Load{Conns: conns, Op: op, Callers: 4, Requests: 100, Queries: p.Queries(1, 0), Tenant: "nobody"}
+		load := Load{Conns: conns, Op: op, Callers: 4, Requests: 100, Queries: p.Queries(1, 0), Tenant: "nobody", Scratch: p.NewScratch("nobody")}
 		if _, err := load.Run(t.Context()); status.Code(err) != codes.NotFound {
 			t.Errorf("%s in a tenant that does not exist: %v", op, err)
 		}
@@ -229,10 +230,13 @@ func TestLoad_NoticesDuplicatesInAList(t *testing.T) {
 func TestLoad_WritesLeaveNothingBehind(t *testing.T) {
 	p := population(t, MinTuples, 1)
 	conns := serve(t, p, 0, 1)
-	load := Load{Conns: conns, Op: Write, Callers: 2, Requests: 200, Batch: 3, Queries: p.Queries(1, 0)}
+	load := Load{Conns: conns, Op: Write, Callers: 2, Requests: 200, Batch: 3, Queries: p.Queries(1, 0), Scratch: p.NewScratch("")}
 	r, err := load.Run(t.Context())
 	if err != nil || r.Items != 600 {
 		t.Fatalf("%d tuples, %v", r.Items, err)
+	}
+	if err := load.Scratch.CleanUp(t.Context(), merging(t, conns)[0], time.Minute); err != nil {
+		t.Fatal(err)
 	}
 	stream, err := pb.NewTupleServiceClient(conns[0]).Read(t.Context(), &pb.ReadRequest{
 		Filter:      &pb.TupleFilter{Type: "instance"},

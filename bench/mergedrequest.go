@@ -12,7 +12,7 @@ import (
 // mergedRequest sends single checks through a client.Client, which merges the checks of concurrent callers
 // into batches.
 type mergedRequest struct {
-	client  *client.Client
+	route   *route
 	load    *Load
 	source  *Source
 	query   Query
@@ -38,7 +38,7 @@ func (r *mergedRequest) prepare() {
 }
 
 func (r *mergedRequest) do(ctx context.Context, due time.Time, tally *stats) error {
-	response, err := r.client.Decide(ctx, r.request)
+	response, err := r.load.Merging[r.route.index].Decide(ctx, r.request)
 	if err != nil {
 		return tally.handleCheckError(&r.query, due, err)
 	}

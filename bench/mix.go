@@ -24,7 +24,8 @@ func DefaultMix() Mix {
 }
 
 // ParseMix parses a text such as "check=95,list=4,write=1". The name "list" stands for ListObjects
-// and ListSubjects in equal parts. Streams, Merged and Mixed cannot be part of a mix.
+// and ListSubjects in equal parts. Streams, Merged and Mixed cannot be part of a mix. Shares of zero are
+// dropped.
 func ParseMix(text string) (Mix, error) {
 	var m Mix
 	for part := range strings.SplitSeq(text, ",") {
@@ -42,7 +43,10 @@ func ParseMix(text string) (Mix, error) {
 			return nil, fmt.Errorf("%q cannot be mixed", name)
 		}
 	}
-	return m, m.validate()
+	if err := m.validate(); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(m, func(s Share) bool { return s.Weight == 0 }), nil
 }
 
 func (m Mix) validate() error {

@@ -247,7 +247,7 @@ func TestPlan_EveryOperationIsVerified(t *testing.T) {
 	}
 	for _, workload := range []string{Docs, Social, Nested, Fanout, Teams} {
 		p := planned(t, Plan{Workload: workload, Tuples: 2 * MinTuples})
-		load := Load{Conns: serve(t, p, 0, 1), Callers: 2, Requests: 60, Batch: 5, Queries: p.Queries(1, 0), Verify: 40}
+		load := Load{Conns: serve(t, p, 0, 1), Callers: 2, Requests: 60, Batch: 5, Queries: p.Queries(1, 0), Verify: 40, Scratch: p.NewScratch("")}
 		series, err := Measure(t.Context(), load, []Op{Check, Batch, ListObjects, ListSubjects, Write}, 1)
 		if err != nil {
 			t.Fatal(workload, err)

@@ -14,6 +14,10 @@ type Report struct {
 	Summary string    `json:"summary,omitempty"`
 	Op      Op        `json:"operation"`
 	Time    time.Time `json:"time"`
+	// Partial is true if the measurement stopped early, and StopReason says why. A partial report cannot be
+	// compared with another.
+	Partial    bool   `json:"partial,omitempty"`
+	StopReason string `json:"stop_reason,omitempty"`
 	// Commit identifies the build of the load generator. A trailing "+" marks uncommitted changes.
 	Commit  string  `json:"commit"`
 	Machine Machine `json:"machine"`
@@ -37,8 +41,12 @@ type Report struct {
 	Traffic *Traffic `json:"traffic,omitempty"`
 	// Queries is a digest of the queries, set for runs on a user's own data. Such runs are comparable only if
 	// their digests match.
-	Queries  string    `json:"queries_digest,omitempty"`
-	Capacity *Capacity `json:"capacity,omitempty"`
+	Queries string `json:"queries_digest,omitempty"`
+	// SampleWarnings describes the tuples that generated queries came from, if these were not all tuples.
+	SampleWarnings []string `json:"sample_warnings,omitempty"`
+	// WriteRelation is the relation of a user's own tenant that received test writes, as "type#relation".
+	WriteRelation string    `json:"write_relation,omitempty"`
+	Capacity      *Capacity `json:"capacity,omitempty"`
 	// KilledAt is when the leader was killed, in seconds after the start of the run.
 	KilledAt float64  `json:"leader_killed_at_seconds,omitempty"`
 	Series   []Series `json:"series,omitempty"`

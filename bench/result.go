@@ -32,6 +32,9 @@ func latencyOf(h *hdrhistogram.Histogram) Latency {
 type Result struct {
 	Op      Op  `json:"operation"`
 	Callers int `json:"callers"`
+	// Partial is true if the run stopped early. The latencies then include the time that unanswered requests
+	// had waited.
+	Partial bool `json:"partial,omitempty"`
 	// Requests counts the requests that received a response.
 	Requests int64 `json:"requests"`
 	// Items counts the checks, list results or written tuples in those requests.
@@ -57,7 +60,7 @@ type Result struct {
 	// Behind is true if the run did not reach the requested rate.
 	Behind bool `json:"below_target_rate,omitempty"`
 
-	// Failed counts the attempts that failed and were retried because of Load.Retry.
+	// Failed counts the attempts that failed. Unless the run is partial, all of them were retried.
 	Failed int64 `json:"failed,omitempty"`
 	// Invalid counts the checks that the server rejected as invalid. Only a user's own traffic may contain
 	// such checks.
@@ -80,11 +83,18 @@ type Result struct {
 	parts []Result
 	// observations holds the decisions that were sampled for verification.
 	observations []Observation
-	times        *hdrhistogram.Histogram
+	// times and firstTimes are the histograms behind Latency and First.
+	times, firstTimes *hdrhistogram.Histogram
 }
 
 // Observations returns the decisions that were sampled during the run, for use with Population.Verify.
 func (r *Result) Observations() []Observation { return r.observations }
+
+// Errors returns the number of rejected requests, failed attempts and invalid checks.
+func (r *Result) Errors() int64 { return r.Overloaded + r.Failed + r.Invalid }
+
+// isEmpty reports whether the run ended before any request was due.
+func (r *Result) isEmpty() bool { return r.Requests == 0 && r.Errors() == 0 && r.Max == 0 }
 
 // successShare returns the fraction of attempts that got a valid response.
 func (r *Result) successShare() float64 {
@@ -102,6 +112,7 @@ func (t *stats) result(callers int, took time.Duration) Result {
 		ItemsPerSecond: float64(t.items) / took.Seconds(),
 		Latency:        latencyOf(t.times),
 		times:          t.times,
+		firstTimes:     t.first,
 	}
 	if t.decided > 0 {
 		r.AllowedShare = float64(t.allowed) / float64(t.decided)
@@ -115,9 +126,9 @@ func (t *stats) result(callers int, took time.Duration) Result {
 
 // summarize merges the statistics of all callers into the result of a run. callers[i][k] holds the
 // statistics of caller i for the k-th operation of the mix.
-func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timeline) Result {
+func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timeline, isPartial bool) Result {
 	took := time.Since(p.start)
-	if p.due != nil {
+	if p.due != nil && !isPartial {
 		// The last request is due 1/rate before the planned end. If it finishes early, use the planned
 		// duration, or the measured rate would be too high.
 		took = max(took, time.Duration(l.dueTime(l.arrivals())))
@@ -129,10 +140,13 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timelin
 		for _, c := range callers {
 			parts[i].merge(c[i])
 		}
-		all.merge(parts[i])
 	}
-	unsent := p.unsent(all)
+	unsent := p.unsent(parts, took)
+	for _, part := range parts {
+		all.merge(part)
+	}
 	r := all.result(l.Callers, took)
+	r.Partial = isPartial
 	r.observations = all.sample.observations()
 	r.Timeline = responseTimes.intervals(took)
 	r.late = p.late.Load()
@@ -149,7 +163,9 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timelin
 	}
 	if len(parts) > 1 {
 		for _, part := range parts {
-			r.parts = append(r.parts, part.result(l.Callers, took))
+			result := part.result(l.Callers, took)
+			result.Partial = isPartial
+			r.parts = append(r.parts, result)
 		}
 	}
 	if l.Rate > 0 {

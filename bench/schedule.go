@@ -130,16 +130,17 @@ func (s *schedule) isDone() bool {
 }
 
 // unsent returns the number of requests that were due but never started. It records the time that they waited
-// as latencies in tally, because omitting them would make a stalled server look faster.
-func (s *schedule) unsent(tally *stats) int64 {
+// in parts, which has an element for each operation of the mix. took is the length of the run.
+func (s *schedule) unsent(parts []*stats, took time.Duration) (n int64) {
 	if s.due == nil {
 		return 0
 	}
-	waited, n := time.Since(s.start), s.load.arrivals()
-	for i := s.started.Load(); i < n; i++ {
-		record(tally.times, waited-time.Duration(s.load.dueTime(i)))
+	mix, random := s.load.mix(), newRandom(1)
+	for i := s.started.Load(); i < s.load.arrivals() && s.load.dueTime(i) <= int64(took); i++ {
+		parts[mix.draw(random, mix.total())].recordUnanswered(took - time.Duration(s.load.dueTime(i)))
+		n++
 	}
-	return n - s.started.Load()
+	return n
 }
 
 // behind reports whether the run fell short of the requested rate. That is the case if:

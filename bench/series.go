@@ -5,15 +5,18 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Series summarizes repeated runs of one operation at a fixed number of callers. Its ratios compare runs from
-// the same round, because the machine's speed drifts over time.
+// Series summarizes repeated runs of one operation at a fixed number of callers. Its throughput ratio compares
+// runs from the same round, because the machine's speed drifts over time.
 type Series struct {
 	Op      Op  `json:"operation"`
 	Callers int `json:"callers"`
 
-	// The following fields are medians over the rounds, except for Max, which is the overall maximum.
+	// The latencies cover every request of all rounds. The other fields below are medians over the rounds. A
+	// partial round counts toward a median only if it is the only round.
 	PerSecond      float64 `json:"per_second"`
 	ItemsPerSecond float64 `json:"items_per_second"`
 	P50            float64 `json:"p50_us"`
@@ -73,43 +76,48 @@ func (s *Series) Requests() (n int64) {
 // Quantile returns a latency quantile over all requests, in microseconds. share is between 0 and 1. Quantile
 // does not work on a Series decoded from JSON, which lacks the histograms.
 func (s *Series) Quantile(share float64) float64 {
-	all := newTimes()
-	for i := range s.Rounds {
-		if h := s.Rounds[i].times; h != nil {
-			all.Merge(h)
+	times, _ := s.histograms()
+	return float64(times.ValueAtQuantile(100 * share))
+}
+
+// histograms merges the latencies of all rounds, and their times to a list's first result.
+func (s *Series) histograms() (times, first *hdrhistogram.Histogram) {
+	times, first = newTimes(), newTimes()
+	for _, r := range s.Rounds {
+		if r.times != nil {
+			times.Merge(r.times)
+		}
+		if r.firstTimes != nil {
+			first.Merge(r.firstTimes)
 		}
 	}
-	return float64(all.ValueAtQuantile(100 * share))
+	return times, first
 }
 
 // Measure runs load with each of ops and returns one Series per operation. After a short warm-up, each round
 // runs every operation once, and every other round reverses their order. Finally, Measure compares the
 // sampled results with the reference evaluator. If any differ, the error wraps a *WrongResultError.
+//
+// If a run stops early, Measure returns its error together with the series that were measured until then.
 func Measure(ctx context.Context, load Load, ops []Op, rounds int) ([]Series, error) {
 	if err := warmUp(ctx, load, ops); err != nil {
 		return nil, err
 	}
-	series := make([]Series, len(ops))
 	load.Verify = (load.Verify + rounds - 1) / rounds
-	order := slices.Clone(ops)
-	for range rounds {
-		results, err := runEach(ctx, load, order)
-		if err != nil {
-			return nil, err
+	results, failure := runRounds(ctx, load, ops, rounds)
+	var series []Series
+	for _, op := range ops {
+		if len(results[op]) > 0 {
+			series = append(series, Summarize(results[op]))
 		}
-		for i, op := range ops {
-			series[i].Rounds = append(series[i].Rounds, results[op])
-		}
-		slices.Reverse(order)
 	}
 	for i := range series {
-		series[i].summarize()
 		series[i].compare(series)
 		if err := series[i].verify(load.Queries.population); err != nil {
 			return nil, err
 		}
 	}
-	return series, nil
+	return series, failure
 }
 
 // warmUp makes a short run of each operation.
@@ -124,18 +132,25 @@ func warmUp(ctx context.Context, load Load, ops []Op) error {
 	if load.Rate > 0 && load.arrivals() == 0 {
 		return nil
 	}
-	_, err := runEach(ctx, load, ops)
+	_, err := runRounds(ctx, load, ops, 1)
 	return err
 }
 
-func runEach(ctx context.Context, load Load, ops []Op) (map[Op]Result, error) {
-	results := make(map[Op]Result, len(ops))
-	for _, load.Op = range ops {
-		r, err := load.Run(ctx)
-		if err != nil {
-			return nil, err
+// runRounds returns the results of each operation. After an error, it returns the results so far.
+func runRounds(ctx context.Context, load Load, ops []Op, rounds int) (map[Op][]Result, error) {
+	results := make(map[Op][]Result, len(ops))
+	order := slices.Clone(ops)
+	for range rounds {
+		for _, load.Op = range order {
+			r, err := load.Run(ctx)
+			if err == nil || !r.isEmpty() {
+				results[load.Op] = append(results[load.Op], r)
+			}
+			if err != nil {
+				return results, err
+			}
 		}
-		results[load.Op] = r
+		slices.Reverse(order)
 	}
 	return results, nil
 }
@@ -158,16 +173,18 @@ func (s *Series) verify(p *Population) error {
 	return nil
 }
 
-// values applies the function figure to each round and returns the results.
-func (s *Series) values(figure func(*Result) float64) []float64 {
-	values := make([]float64, len(s.Rounds))
+// values applies the function figure to each round and returns the results. It skips a partial round, which
+// may be very short, unless that is the only one.
+func (s *Series) values(figure func(*Result) float64) (values []float64) {
 	for i := range s.Rounds {
-		values[i] = figure(&s.Rounds[i])
+		if i == 0 || !s.Rounds[i].Partial {
+			values = append(values, figure(&s.Rounds[i]))
+		}
 	}
 	return values
 }
 
-// summarize computes the medians of all rounds.
+// summarize computes the figures of s from its rounds.
 func (s *Series) summarize() {
 	medianOf := func(f func(*Result) float64) float64 { return median(s.values(f)) }
 	s.Op = s.Rounds[0].Op
@@ -175,18 +192,13 @@ func (s *Series) summarize() {
 	s.Costs = sumCosts(s.Rounds)
 	s.PerSecond = medianOf(func(r *Result) float64 { return r.PerSecond })
 	s.ItemsPerSecond = medianOf(func(r *Result) float64 { return r.ItemsPerSecond })
-	s.P50 = medianOf(func(r *Result) float64 { return float64(r.P50) })
-	s.P90 = medianOf(func(r *Result) float64 { return float64(r.P90) })
-	s.P99 = medianOf(func(r *Result) float64 { return float64(r.P99) })
-	s.P999 = medianOf(func(r *Result) float64 { return float64(r.P999) })
-	s.Max = slices.Max(s.values(func(r *Result) float64 { return float64(r.Max) }))
+	times, first := s.histograms()
+	all := latencyOf(times)
+	s.P50, s.P90, s.P99, s.P999, s.Max = float64(all.P50), float64(all.P90), float64(all.P99), float64(all.P999), float64(all.Max)
+	s.FirstP50, s.FirstP99 = float64(first.ValueAtQuantile(50)), float64(first.ValueAtQuantile(99))
 	s.AllowedShare = medianOf(func(r *Result) float64 { return r.AllowedShare })
 	s.GeneratorCores = medianOf(func(r *Result) float64 { return r.GeneratorCores })
 	s.MachineBusy = medianOf(func(r *Result) float64 { return r.MachineBusy })
-	if s.Rounds[0].First != nil {
-		s.FirstP50 = medianOf(func(r *Result) float64 { return float64(r.First.P50) })
-		s.FirstP99 = medianOf(func(r *Result) float64 { return float64(r.First.P99) })
-	}
 	for i := range s.Rounds {
 		r := &s.Rounds[i]
 		s.Overloaded += r.Overloaded
@@ -216,14 +228,15 @@ func (s *Series) compare(all []Series) {
 		}
 		against = 0
 	}
-	base := all[against].Rounds
-	s.Against = base[0].Op
-	var ratios, p99s []float64
-	for i := range s.Rounds {
-		ratios = append(ratios, s.Rounds[i].ItemsPerSecond/max(base[i].ItemsPerSecond, 1))
-		p99s = append(p99s, float64(s.Rounds[i].P99)/float64(max(base[i].P99, 1)))
+	base := &all[against]
+	s.Against = base.Op
+	itemRate := func(r *Result) float64 { return r.ItemsPerSecond }
+	rates, baseRates := s.values(itemRate), base.values(itemRate)
+	ratios := make([]float64, min(len(rates), len(baseRates)))
+	for i := range ratios {
+		ratios[i] = rates[i] / max(baseRates[i], 1)
 	}
-	s.Ratio, s.P99Ratio = median(ratios), median(p99s)
+	s.Ratio, s.P99Ratio = median(ratios), s.P99/max(base.P99, 1)
 }
 
 func median(values []float64) float64 {

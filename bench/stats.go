@@ -43,7 +43,7 @@ type stats struct {
 
 	// latency is the latency of the most recent response.
 	latency time.Duration
-	// timeline is shared by all callers. It may be nil.
+	// timeline is shared by all callers. It is nil in merged statistics.
 	timeline *timeline
 	// costs is shared by all callers. It is nil unless the queries are about a user's own data.
 	costs costs
@@ -65,6 +65,21 @@ func (t *stats) recordResponse(due time.Time, n int) {
 	t.timeline.record(due, t.latency)
 	t.requests++
 	t.items += int64(n)
+}
+
+// recordUnanswered records the latency of a request that was still waiting when the run ended. Omitting it
+// would make a stalled server look faster.
+func (t *stats) recordUnanswered(waited time.Duration) {
+	record(t.times, waited)
+	if t.first != nil {
+		record(t.first, waited)
+	}
+}
+
+// countError increments counter, which is one of the error counts of t.
+func (t *stats) countError(counter *int64) {
+	*counter++
+	t.timeline.progress.errors.Add(1)
 }
 
 // countDecision counts the decision of one check. Echoes decide nothing and are not counted.
@@ -94,7 +109,7 @@ func (t *stats) tolerates(code codes.Code) bool {
 
 // recordRejection records that one query in the most recent response failed with a tolerated error.
 func (t *stats) recordRejection(q *Query, message string) {
-	t.invalid++
+	t.countError(&t.invalid)
 	t.countDecision(pb.Decision_DECISION_UNSPECIFIED)
 	t.costs.record(q, t.latency, pb.Decision_DECISION_UNSPECIFIED, false, message)
 }

@@ -19,6 +19,7 @@ import (
 // second goroutine to receive the responses. That goroutine exits before the method returns.
 type streamCaller struct {
 	load   *Load
+	route  *route
 	open   func(context.Context, ...grpc.CallOption) (checkStream, error)
 	source *Source
 	tally  *stats
@@ -40,21 +41,59 @@ type slot struct {
 	queries []Query
 }
 
-func newStreamCaller(l *Load, conn *grpc.ClientConn, source *Source, tally *stats) *streamCaller {
-	c := &streamCaller{load: l, open: pb.NewPermissionServiceClient(conn).StreamCheck, source: source, tally: tally}
+func newStreamCaller(l *Load, conn *route, source *Source, tally *stats) *streamCaller {
+	c := &streamCaller{load: l, route: conn, open: pb.NewPermissionServiceClient(conn).StreamCheck, source: source, tally: tally}
 	if l.Op == StreamEcho {
 		c.open = internalpb.NewEchoServiceClient(conn).StreamEcho
 	}
 	c.slots = make([]slot, l.inFlight())
-	c.free = make(chan int, len(c.slots))
 	for i := range c.slots {
 		c.slots[i].queries = make([]Query, l.batch())
-		c.free <- i
 	}
 	return c
 }
 
 func (c *streamCaller) run(ctx context.Context, p *schedule) error {
+	defer func() {
+		for _, s := range c.slots {
+			if s.busy {
+				c.tally.recordUnanswered(time.Since(s.due))
+			}
+		}
+	}()
+	c.route.begin()
+	for {
+		answered := c.tally.requests
+		err := c.runStream(ctx, p)
+		if err != nil && ctx.Err() == nil {
+			c.tally.countError(&c.tally.failed)
+		}
+		if !c.route.canRetry(ctx, err) {
+			return err
+		}
+		if c.tally.requests > answered {
+			// The stream has worked, so the time limit for retries starts again.
+			c.route.firstFailure = time.Time{}
+		}
+		if err := c.route.failOver(ctx, err); err != nil {
+			return err
+		}
+	}
+}
+
+// runStream opens a stream and uses it until the run ends or the stream fails. It first resends the requests
+// that an earlier stream left unanswered, which keep their due times.
+func (c *streamCaller) runStream(ctx context.Context, p *schedule) error {
+	var unanswered []*pb.StreamCheckRequest
+	c.closed = false
+	c.free = make(chan int, len(c.slots))
+	for i := range c.slots {
+		if c.slots[i].busy {
+			unanswered = append(unanswered, c.message(uint64(i), &c.slots[i]))
+		} else {
+			c.free <- i
+		}
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stream, err := c.open(ctx)
@@ -69,6 +108,9 @@ func (c *streamCaller) run(ctx context.Context, p *schedule) error {
 			cancel(failed) // the sender may be waiting for a slot
 		}
 	})
+	for _, message := range unanswered {
+		_ = stream.Send(message) // c.receive reports the stream's error
+	}
 	c.send(ctx, stream, p)
 	receiver.Wait()
 	return failed
@@ -129,8 +171,12 @@ func (c *streamCaller) receive(stream checkStream) error {
 			return fmt.Errorf("an answer to request %d, which is not in flight", response.GetId())
 		}
 		if err := c.count(response, due); isRejected(err) {
-			c.tally.overloaded++
+			c.tally.countError(&c.tally.overloaded)
 		} else if err != nil {
+			// The request still needs an answer, so the next stream must send it again.
+			c.mu.Lock()
+			c.slots[response.GetId()].busy = true
+			c.mu.Unlock()
 			return err
 		}
 		c.free <- int(response.GetId())

@@ -26,12 +26,12 @@ const minStall = 50 * time.Millisecond
 
 // A timeline records when the responses of a run arrive. All callers share it.
 type timeline struct {
-	start     time.Time
-	interval  time.Duration
-	buckets   [100]struct{ completed, maxLatency atomic.Int64 }
-	responses atomic.Int64
-	last      atomic.Int64          // time of the last response, in nanoseconds after start
-	stall     atomic.Pointer[Stall] // the longest stall so far
+	start    time.Time
+	interval time.Duration
+	buckets  [100]struct{ completed, maxLatency atomic.Int64 }
+	progress progressMeter
+	last     atomic.Int64          // time of the last response, in nanoseconds after start
+	stall    atomic.Pointer[Stall] // the longest stall so far
 }
 
 // begin starts the clock for a run. duration is the planned length of the run, or zero if unknown.
@@ -40,12 +40,9 @@ func (t *timeline) begin(start time.Time, duration time.Duration) {
 	t.interval = max(duration/time.Duration(len(t.buckets)), 10*time.Millisecond)
 }
 
-// record adds a response. It does nothing if t is nil.
+// record adds a response.
 func (t *timeline) record(due time.Time, latency time.Duration) {
-	if t == nil {
-		return
-	}
-	t.responses.Add(1)
+	t.progress.record(latency)
 	now := due.Sub(t.start) + latency
 	if i := int(now / t.interval); i < len(t.buckets) {
 		t.buckets[i].completed.Add(1)

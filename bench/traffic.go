@@ -17,7 +17,7 @@ import (
 const maxPermissions = 10_000
 
 // traffic holds queries about a user's own data, as opposed to generated data. Their results cannot be
-// verified, and a load that sends them must not write.
+// verified.
 type traffic struct {
 	queries     []Query
 	permissions []string // "type#permission"

@@ -79,7 +79,9 @@ func (r *Report) AddTraffic(ctx context.Context, load *Load) {
 func (t *traffic) explainCached(ctx context.Context, load *Load) {
 	ctx, cancel := context.WithTimeout(ctx, maxExplainTime)
 	defer cancel()
-	client := pb.NewPermissionServiceClient(load.Conns[0])
+	conn := newRoute(load, 0)
+	conn.begin()
+	client := pb.NewPermissionServiceClient(conn)
 	for _, q := range t.queries {
 		if q.detail.reads.Load() != onlyCached {
 			continue

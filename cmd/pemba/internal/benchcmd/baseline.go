@@ -23,6 +23,12 @@ func readBaseline(o *benchOptions) (*bench.Report, error) {
 	if err := json.Unmarshal(data, baseline); err != nil {
 		return nil, fmt.Errorf(`%s is not a report of "pemba bench --out": %w`, o.baseline, err)
 	}
+	switch {
+	case baseline.Partial:
+		return nil, fmt.Errorf("%s is a partial report, so it cannot be a baseline; repeat that run and let it finish", o.baseline)
+	case baseline.Capacity != nil:
+		return nil, fmt.Errorf("%s is the report of a capacity search, so it cannot be a baseline; record one without --target-p99", o.baseline)
+	}
 	for _, op := range o.ops {
 		for _, callers := range o.callers {
 			if s := baseline.Find(bench.Op(op), callers); s == nil || len(s.Rounds) == 0 {
@@ -58,23 +64,33 @@ func baselineStatus(r *bench.Report) error {
 // inconclusiveReason explains why the comparison with the baseline cannot rule out a regression. It returns
 // "" if the comparison is conclusive.
 func inconclusiveReason(r *bench.Report) string {
-	noisy := findChange(r, bench.TooNoisy)
+	unknown, noisy, stalled := findChange(r, bench.NoiseUnknown), findChange(r, bench.TooNoisy), findChange(r, bench.Stalled)
 	switch {
-	case findChange(r, bench.NoiseUnknown) != nil:
-		return fmt.Sprintf("both runs need at least %d rounds to show their noise", bench.MinRounds)
-	case noisy != nil:
-		return fmt.Sprintf("%s of %s changed by %s, but the rounds differ too much to judge that", noisy.Figure, noisy.Op, changeText(noisy))
 	case len(r.ChangedConditions) > 0:
 		return "the runs differ in " + r.ChangedConditions[0]
+	case unknown != nil:
+		return fmt.Sprintf("both runs need at least %d rounds of %s to show their noise", bench.MinRounds, operationText(unknown))
+	case noisy != nil:
+		return fmt.Sprintf("%s of %s changed by %s, but the rounds differ too much to judge that", noisy.Figure, operationText(noisy), changeText(noisy))
+	case stalled != nil:
+		return fmt.Sprintf("%s stalled for longer than in the baseline", stalled.Op)
 	}
 	return ""
+}
+
+// operationText names the operation that c describes.
+func operationText(c *bench.Change) string {
+	if c.Part != "" {
+		return fmt.Sprintf("%s (in %s)", c.Part, c.Op)
+	}
+	return string(c.Op)
 }
 
 // baselineSummary returns the outcome of the comparison with the baseline as a sentence, or "" if the run had
 // no baseline.
 func baselineSummary(r *bench.Report) string {
 	describe := func(c *bench.Change) string {
-		return fmt.Sprintf("%s of %s changed by %s, which exceeds the noise of %s.", c.Figure, c.Op, changeText(c), noiseText(c))
+		return fmt.Sprintf("%s of %s changed by %s, which exceeds the noise of %s.", c.Figure, operationText(c), changeText(c), noiseText(c))
 	}
 	worse, better := findChange(r, bench.Worse), findChange(r, bench.Better)
 	switch {
@@ -104,7 +120,7 @@ func changeText(c *bench.Change) string {
 // the noise is expressed as a decrease too, so that it can be compared with the output of changeText.
 func noiseText(c *bench.Change) string {
 	switch {
-	case c.Verdict == bench.NoiseUnknown:
+	case c.Verdict == bench.NoiseUnknown || c.Verdict == bench.NotComparable:
 		return ""
 	case c.After < c.Before:
 		return fmt.Sprintf("%.1f %%", 100*c.Noise/(1+c.Noise))
@@ -112,7 +128,10 @@ func noiseText(c *bench.Change) string {
 	return fmt.Sprintf("%.1f %%", 100*c.Noise)
 }
 
-var verdictStyles = map[bench.Verdict]cli.Style{bench.Better: cli.Good, bench.Worse: cli.Bad, bench.TooNoisy: cli.Caution, bench.NoiseUnknown: cli.Caution}
+var verdictStyles = map[bench.Verdict]cli.Style{
+	bench.Better: cli.Good, bench.Worse: cli.Bad,
+	bench.TooNoisy: cli.Caution, bench.NoiseUnknown: cli.Caution, bench.Stalled: cli.Caution, bench.NotComparable: cli.Caution,
+}
 
 // baselineStyle returns the style for printing the baseline summary.
 func baselineStyle(r *bench.Report) cli.Style {
@@ -142,7 +161,8 @@ func baselineTable(r *bench.Report) table {
 		case bench.FigureSuccess:
 			format = func(share float64) string { return fmt.Sprintf("%.2f %%", 100*share) }
 		}
-		t.add(string(c.Op), numfmt.Thousands(c.Callers), c.Figure.String(), format(c.Before), format(c.After), changeText(c), noiseText(c), c.Verdict.String())
+		t.add(operationText(c), numfmt.Thousands(c.Callers), c.Figure.String(),
+			format(c.Before), format(c.After), changeText(c), noiseText(c), c.Verdict.String())
 		t.paint("verdict", verdictStyles[c.Verdict])
 		hasEchoChanged = hasEchoChanged || c.Op.IsEcho() && (c.Verdict == bench.Better || c.Verdict == bench.Worse)
 	}

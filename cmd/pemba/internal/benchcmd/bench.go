@@ -36,8 +36,12 @@ type benchOptions struct {
 	bound bench.Bound
 
 	// queries is the name of a file with checks.
-	queries     string
-	permissions []string
+	queries       string
+	permissions   []string
+	writeRelation string
+
+	// connectionFlags holds the connection flags of the command line, quoted for a shell.
+	connectionFlags []string
 
 	plan     bench.Plan
 	order    uint64
@@ -77,16 +81,26 @@ over all of --addr. --op selects the operations:
   mixed           a random operation each time, with the proportions in --mix
   echo, batch-echo, stream-echo   the same messages without a decision
 
-Several operations are measured in turn, in rounds, and the medians are printed.
+Several operations are measured in turn, in rounds. Throughput is the median of the
+rounds, and percentiles cover the requests of all rounds.
 check, batch and stream are compared with their echo, which shows the cost of gRPC,
 and merged with check, unless --compare=false. Other operations are compared with the
 first. Ratios compare checks, results or tuples per second within one round.
 
 The report begins with one sentence: throughput, latency, errors and the bottleneck.
---html adds charts. --baseline compares the run with an earlier one. The exit code is
-then 1 if a figure is worse by more than both the noise and --tolerance. It is 4 if the
-runs have different settings, fewer than 3 rounds, or so much noise that it could hide a
-large change.
+--html adds charts. After Ctrl-C, SIGTERM or the loss of all servers, the report covers
+what was measured and is marked as partial, and the exit code is not 0.
+
+--baseline compares the run with an earlier complete run, including each operation of a
+mix. The exit code is then 1 if a figure is worse by more than both the noise and
+--tolerance. It is 4 (inconclusive) if the runs have different settings, such as --rate,
+fewer than 3 rounds, long stalls, or so much noise that it could hide a large change.
+
+With several addresses, all nodes must be up at the start. If one stops, its callers
+retry on the others for up to --timeout, and return when it is back (streams return in
+the next round). Failed attempts count as errors, and their time counts as latency.
+Unlike pemba's clients, the callers do not hedge, so they wait about 15 seconds for a
+node that freezes without closing its connections.
 
 By default, each caller sends its next request after the previous response (closed
 loop). With --rate, requests start at fixed times, and latency is measured from these
@@ -98,11 +112,20 @@ its threshold twice, and reports the highest rate that held twice. It says if th
 generator was the bottleneck.
 
 --queries replays the checks in a decision log, or lines in the format of
-"pemba check -", against an existing tenant. It writes nothing and ignores recorded
-tokens. If the log covers several tenants, it sends only the lines for --tenant. Without
-a log, --permission generates queries from the stored tuples. Both report latency and
-reads for each permission. To compare pemba with your OpenFGA or SpiceDB, use
+"pemba check -", against an existing tenant. It ignores recorded tokens. If the log covers
+several tenants, it sends only the lines for --tenant. Without a log, --permission
+generates queries from a sample of all stored tuples. With a fixed --rate, it limits its
+load by reading only the oldest tuples, and says how many if there are more. Both report
+latency and reads for each permission. To compare pemba with your OpenFGA or SpiceDB, use
 "pemba trial".
+
+Your tenant is never written unless --write-relation names a relation for the write
+operation. The relation must accept a plain subject, such as user, and no sync may manage
+it. The key needs the read and write scopes. The tuples have object and subject IDs of
+their own, so nobody's access changes. They are deleted at the end, also after Ctrl-C. If
+that fails, the exit code is 2, and the error shows a command that deletes them. Watches
+and the audit trail see these writes, and they may invalidate fewer cached results than
+real ones.
 
 Otherwise --workload selects the kind of generated data:
 
@@ -125,9 +148,10 @@ loads the data, and stops it at the end. With --nodes 3 it starts a cluster, and
   pemba bench --op mixed --mix check=95,list=4,write=1 --rate 5000 --duration 30s
   pemba bench --spawn --workload nested --depth 20 --tuples 1000000
   pemba bench --op check --distribution zipf --json
-  pemba bench --spawn --baseline old.json --out new.json
+  pemba bench --spawn --compare=false --rounds 10 --baseline old.json --out new.json
   pemba bench --tenant shop --queries decisions.jsonl --target-p99 5ms --html report.html
   pemba bench --tenant shop --permission document#view --allowed-ratio 0.9
+  pemba bench --tenant shop --queries decisions.jsonl --op mixed --write-relation document#viewer
   pemba bench --spawn --nodes 3 --kill-leader --consistency latest --rate 2000`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -135,6 +159,7 @@ loads the data, and stops it at the end. With --nodes 3 it starts a cluster, and
 				return err
 			}
 			o.setDefaults(cmd.Flags().Changed)
+			o.connectionFlags = cli.GivenFlags(cmd, func(name string) bool { return slices.Contains(cli.ConnectionFlags, name) })
 			if !o.usesExistingData() && !cmd.Flags().Changed("tenant") {
 				// Ignore $PEMBA_TENANT. It names an application's tenant, which must not receive generated
 				// data even if it is still empty.
@@ -170,12 +195,17 @@ func (o *benchOptions) rejectIgnored(cmd *cobra.Command) (err error) {
 		err = cmp.Or(err, cli.RejectFlags(cmd, "with --queries or --permission, which ask about the data of an existing tenant",
 			"spawn", "populate", "populate-only",
 			"workload", "tuples", "seed", "organizations", "depth", "width", "members", "skew", "distribution", "zipf-exponent", "verify"))
+	} else {
+		err = cmp.Or(err, cli.RejectFlags(cmd, "without --queries or --permission", "write-relation"))
 	}
 	if o.queries != "" {
 		err = cmp.Or(err, cli.RejectFlags(cmd, "with --queries", "permission", "allowed-ratio", "query-seed"))
 	}
 	if cmd.Flags().Changed("target-p99") {
 		err = cmp.Or(err, cli.RejectFlags(cmd, "with --target-p99", "compare", "rounds", "kill-leader"))
+		if o.baseline != "" {
+			err = cmp.Or(err, fmt.Errorf("--baseline cannot compare capacity searches; remove --target-p99, or replace it with a fixed --rate"))
+		}
 		if o.bound.P99 <= 0 {
 			err = cmp.Or(err, fmt.Errorf("--target-p99 %s: it must be positive, for example 5ms", o.bound.P99))
 		}
@@ -184,7 +214,7 @@ func (o *benchOptions) rejectIgnored(cmd *cobra.Command) (err error) {
 		err = cmp.Or(err, cli.RejectFlags(cmd, "without --target-p99", "max-error-ratio"))
 	}
 	if o.killLeader {
-		err = cmp.Or(err, cli.RejectFlags(cmd, "with --kill-leader, which makes one run", "compare", "rounds"))
+		err = cmp.Or(err, cli.RejectFlags(cmd, "with --kill-leader, which makes one run", "compare", "rounds", "baseline"))
 	}
 	return err
 }
@@ -212,7 +242,7 @@ func (o *benchOptions) setDefaults(changed func(flag string) bool) {
 		)
 		o.duration = max(o.duration, runPerBound*min(o.bound.P99, maxBound))
 	}
-	if o.usesExistingData() && !changed("mix") {
+	if o.usesExistingData() && o.writeRelation == "" && !changed("mix") {
 		o.mix = "check=96,list=4"
 	}
 	if o.usesExistingData() && !changed("allowed-ratio") {
@@ -237,6 +267,7 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	f.Float64Var(&o.bound.MaxErrors, "max-error-ratio", 0.001, "with --target-p99: `share` of the requests that may fail or be rejected")
 	f.StringVar(&o.queries, "queries", "", "send the queries in this `FILE`; - is standard input")
 	f.StringSliceVar(&o.permissions, "permission", nil, "generate queries for this `PERMISSION`, written TYPE#NAME, from the stored tuples")
+	f.StringVar(&o.writeRelation, "write-relation", "", "with --queries or --permission: write temporary tuples to this `RELATION`, written TYPE#NAME")
 	addPlanFlags(f, &o.plan)
 	f.Uint64Var(&o.order, "query-seed", 0, "seed for the query order; 0 = a random seed")
 	f.StringVar(&o.dist, "distribution", "uniform", "how often queries repeat: `uniform` (never) or zipf")
@@ -302,8 +333,6 @@ func (o *benchOptions) validateMode() error {
 		return fmt.Errorf("--kill-leader needs --nodes 3 or more, so that a majority remains")
 	case (o.killLeader || o.bound.P99 > 0) && len(o.ops)+len(o.callers) > 2:
 		return fmt.Errorf("--target-p99 and --kill-leader need a single value in --op and in --callers")
-	case o.killLeader && strings.HasPrefix(o.ops[0], "stream"):
-		return fmt.Errorf("--kill-leader cannot measure --op %s, because a stream ends with its node; use check or batch", o.ops[0])
 	case !(o.bound.MaxErrors >= 0 && o.bound.MaxErrors < 1):
 		return fmt.Errorf("--max-error-ratio %g: expected a share below 1, for example 0.001", o.bound.MaxErrors)
 	case !(o.tolerance >= 0 && o.tolerance <= 10):

@@ -31,7 +31,7 @@ func figures(r *bench.Report) []figure {
 	switch {
 	case r.KilledAt > 0:
 		all = []figure{latencyOverTime, rateOverTime, latencyFigure(r, s)}
-	case r.Capacity != nil:
+	case r.Capacity != nil && !r.Partial:
 		all = []figure{capacityFigure(r.Capacity), latencyFigure(r, s), latencyOverTime}
 	case len(callerSweep(r)) > 1:
 		all = []figure{sweepFigure(callerSweep(r)), rateFigure(r), latencyFigure(r, s), rateOverTime}

@@ -23,7 +23,10 @@ func series(op bench.Op, callers int, rate float64) bench.Series {
 		Latency:  bench.Latency{P50: 120, P90: 300, P99: 9990, P999: 10_000, Max: 255_000},
 		Timeline: []bench.Interval{{End: 0.5, PerSecond: rate, Max: 400}, {End: 1, PerSecond: rate, Max: 255_000}},
 	}
-	return bench.Summarize([]bench.Result{r, r, r})
+	s := bench.Summarize([]bench.Result{r, r, r})
+	// These rounds have no histograms to take the latencies from.
+	s.P50, s.P90, s.P99, s.P999, s.Max = 120, 300, 9990, 10_000, 255_000
+	return s
 }
 
 func reportOf(all ...bench.Series) *bench.Report {
@@ -134,6 +137,22 @@ func TestBaseline_FailsOnlyIfAMeasuredOperationIsWorse(t *testing.T) {
 	}
 	easier := reportOf(series(bench.Check, 8, 6000))
 	easier.Consistency = "any"
+	lowerRate := reportOf(series(bench.Check, 8, 1000))
+	lowerRate.Rate = 1000
+	stalled := series(bench.Check, 8, 5000)
+	stalled.Rounds[1].Stall = &bench.Stall{Seconds: 0.5}
+	mixed := func(writes bench.Series) bench.Series {
+		s := series(bench.Mixed, 8, 5000)
+		s.Parts = []bench.Series{series(bench.Check, 8, 4990), writes}
+		return s
+	}
+	before.Series = append(before.Series, mixed(series(bench.Write, 8, 10)))
+	slowWrites := series(bench.Write, 8, 10)
+	slowWrites.P50 *= 2
+	for i := range slowWrites.Rounds {
+		slowWrites.Rounds[i].P50 *= 2
+	}
+	noWrites := bench.Series{Op: bench.Write, Rounds: make([]bench.Result, 3)}
 	for _, c := range []struct {
 		now    *bench.Report
 		status cli.ExitStatus
@@ -145,6 +164,11 @@ func TestBaseline_FailsOnlyIfAMeasuredOperationIsWorse(t *testing.T) {
 		{reportOf(series(bench.Echo, 8, 100), series(bench.Check, 8, 5000)), cli.ExitOK, "No difference from the baseline exceeds the noise"},
 		{reportOf(oneRound), cli.ExitInconclusive, "The comparison with the baseline is inconclusive"},
 		{reportOf(bench.Summarize(failing)), cli.ExitInconclusive, "The comparison with the baseline is inconclusive: requests/s of check changed by -95.0 %"},
+		{lowerRate, cli.ExitInconclusive, "The comparison with the baseline is inconclusive: the runs differ in rate"},
+		{reportOf(stalled), cli.ExitInconclusive, "The comparison with the baseline is inconclusive: check stalled"},
+		{reportOf(mixed(series(bench.Write, 8, 7))), cli.ExitOK, "No difference"},
+		{reportOf(mixed(slowWrites)), cli.ExitNo, "This run is WORSE than the baseline: p50 of write (in mixed)"},
+		{reportOf(mixed(noWrites)), cli.ExitInconclusive, "The comparison with the baseline is inconclusive: both runs need at least 3 rounds of write"},
 		{easier, cli.ExitInconclusive, "The comparison with the baseline is inconclusive: the runs differ in consistency"},
 	} {
 		c.now.Changes = c.now.Compare(before, 0.05)

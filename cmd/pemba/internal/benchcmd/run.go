@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/signal"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -15,6 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/failover"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -34,7 +37,8 @@ type benchRun struct {
 	// spawned is empty unless --spawn was given.
 	spawned spawnedCluster
 
-	addrs []string
+	addrs       []string
+	dialOptions []grpc.DialOption
 
 	// conns holds the server connections. There are --connections of them for each address, and conns[i] is
 	// connected to addrs[i%len(addrs)].
@@ -42,6 +46,12 @@ type benchRun struct {
 
 	// merging holds one client per connection. It is set only when the "merged" operation is measured.
 	merging []*client.Client
+
+	// scratch holds the tuples that the run writes. It is nil if the run measures no writes.
+	scratch *bench.Scratch
+
+	// sampleWarnings is the value of Report.SampleWarnings.
+	sampleWarnings []string
 
 	// installed holds statistics from importing the generated data. It is nil if this run imported nothing.
 	installed *bench.Installed
@@ -57,6 +67,9 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	if err != nil {
 		return fmt.Errorf("--mix: %w", err)
 	}
+	if err := b.validateWrites(); err != nil {
+		return err
+	}
 	var baseline *bench.Report
 	if o.baseline != "" {
 		baseline, err = readBaseline(o)
@@ -71,9 +84,10 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 		if err != nil {
 			return fmt.Errorf("plan the population: %w", err)
 		}
-	} else if b.uses(bench.Write) {
-		return errors.New("--queries and --permission write nothing; remove write from --op and --mix")
 	}
+	// Ignore SIGPIPE. Otherwise, piping the output to "head" would kill this process before it has stopped
+	// its nodes or deleted its tuples.
+	signal.Ignore(syscall.SIGPIPE)
 	defer b.close()
 	if o.spawn {
 		if err := b.spawned.start(ctx, o.nodes, "--cache-size", o.cacheSize.String()); err != nil {
@@ -90,15 +104,29 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 			return err
 		}
 	}
-	report, err := b.measure(ctx)
-	if err != nil {
+	if err := b.prepareScratch(ctx); err != nil {
 		return err
 	}
-	if baseline != nil {
-		report.Changes = report.Compare(baseline, o.tolerance)
+	err = b.measureAndPrint(ctx, baseline)
+	cleanupErr := b.cleanUp(ctx)
+	if cleanupErr != nil && err != nil && ctx.Err() == nil && !errors.As(err, new(cli.ExitStatus)) {
+		// Only one error can be returned, so print the other.
+		cli.PrintFailure(env.Err, cli.HideKnownSecrets(cli.FormatError(err)))
+	}
+	return cmp.Or(cleanupErr, err)
+}
+
+// measureAndPrint runs the measurements and prints the report, even if it is partial. baseline may be nil.
+func (b *benchRun) measureAndPrint(ctx context.Context, baseline *bench.Report) error {
+	report, err := b.measure(ctx)
+	if report == nil {
+		return err
+	}
+	if baseline != nil && !report.Partial {
+		report.Changes = report.Compare(baseline, b.options.tolerance)
 		report.ChangedConditions = report.Differences(baseline)
 	}
-	return cmp.Or(printReport(env.IO, o, report), baselineStatus(report))
+	return cmp.Or(cli.AfterSignal(printReport(b.env.IO, b.options, report)), err, baselineStatus(report))
 }
 
 // uses reports whether op is measured, alone or as part of a mix.
@@ -113,7 +141,7 @@ func (b *benchRun) dial() error {
 	if err != nil {
 		return err
 	}
-	b.addrs = servers.Addrs
+	b.addrs, b.dialOptions = servers.Addrs, servers.Options
 	for n := range b.options.connections * len(b.addrs) {
 		i := n % len(b.addrs)
 		conn, err := failover.Dial(b.addrs[i], servers.Options...)
@@ -124,12 +152,10 @@ func (b *benchRun) dial() error {
 		if !b.uses(bench.Merged) {
 			continue
 		}
-		addrs := b.addrs[i : i+1]
-		if b.options.killLeader {
-			// Let the client fail over to the other nodes.
-			addrs = slices.Concat(b.addrs[i:], b.addrs[:i])
-		}
-		merging, err := client.Dial(client.Config{Addrs: addrs, Timeout: b.env.Timeout, Merge: client.MergeAlways, DialOptions: servers.Options})
+		// Each client has one address. The load fails over between the clients, so that it can count the attempts.
+		merging, err := client.Dial(client.Config{
+			Addrs: b.addrs[i : i+1], FailFast: len(b.addrs) > 1, Timeout: b.env.Timeout, Merge: client.MergeAlways, DialOptions: servers.Options,
+		})
 		if err != nil {
 			return err
 		}
@@ -153,7 +179,8 @@ func (b *benchRun) close() {
 	b.spawned.stop()
 }
 
-// measure prepares the queries, runs the measurements, and returns the report.
+// measure prepares the queries, runs the measurements, and returns the report. If they stop early, it returns
+// the error together with a partial report, unless nothing useful was measured.
 func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	o := b.options
 	report := &bench.Report{
@@ -166,7 +193,7 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	}
 	load := bench.Load{
 		Conns: b.conns, Merging: b.merging, Mix: b.mix, Duration: o.duration, Rate: o.rate, Batch: o.batch, InFlight: o.inFlight,
-		Tenant: b.env.Tenant, Verify: o.verify, Timeout: b.env.Timeout,
+		Tenant: b.env.Tenant, Verify: o.verify, Timeout: b.env.Timeout, Retry: len(b.addrs) > 1, Scratch: b.scratch,
 	}
 	if b.population != nil {
 		report.Population = b.population.Plan()
@@ -176,6 +203,7 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 		if err != nil {
 			return nil, err
 		}
+		report.SampleWarnings, report.WriteRelation = b.sampleWarnings, o.writeRelation
 	}
 	if o.loadOnly {
 		return report, nil
@@ -184,13 +212,27 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	if err != nil {
 		return nil, err
 	}
-	showProgress(b.env.IO, &load)
-	if err := b.run(ctx, load, report); err != nil {
-		return nil, remoteError(strings.Join(b.addrs, ","), err)
+	erase := showProgress(b.env.IO, &load)
+	err = remoteError(strings.Join(b.addrs, ","), b.run(ctx, load, report))
+	erase()
+	if errors.As(err, new(*bench.WrongResultError)) {
+		return nil, cli.AfterSignal(err)
+	}
+	if len(report.Series) == 0 {
+		return nil, err
+	}
+	if err := requireDecisions(report.Series); err != nil {
+		return nil, err
 	}
 	report.AddTraffic(ctx, &load)
+	if ctx.Err() != nil {
+		err = errors.New("interrupted")
+	}
+	if err != nil {
+		report.Partial, report.StopReason = true, cli.HideKnownSecrets(cli.FormatError(err))
+	}
 	report.Summary = summary(report)
-	return report, requireDecisions(report.Series)
+	return report, err
 }
 
 // run runs the capacity search or the series that the flags select, and adds the results to report.
@@ -200,26 +242,26 @@ func (b *benchRun) run(ctx context.Context, load bench.Load, report *bench.Repor
 		load.Op = bench.Op(o.ops[0])
 		load.Callers = o.callers[0]
 		report.Capacity, err = bench.FindCapacity(ctx, load, o.bound)
-		if err != nil {
-			return err
+		if report.Capacity != nil {
+			report.Series = []bench.Series{report.Capacity.Best}
 		}
-		report.Series = []bench.Series{report.Capacity.Best}
 		report.Rate = 0
-		return nil
+		return err
 	}
 	if o.killLeader {
-		load.Retry = true
 		load.FaultAfter = o.duration / 3
-		load.Fault = func(ctx context.Context) error { return b.spawned.killLeader(ctx, b.conns) }
-		report.KilledAt = load.FaultAfter.Seconds()
+		load.Fault = func(ctx context.Context) error {
+			report.KilledAt = load.FaultAfter.Seconds()
+			return b.spawned.killLeader(ctx, b.conns)
+		}
 	}
 	for _, callers := range o.callers {
 		load.Callers = callers
 		series, err := bench.Measure(ctx, load, o.operations(), o.rounds)
+		report.Series = append(report.Series, series...)
 		if err != nil {
 			return err
 		}
-		report.Series = append(report.Series, series...)
 	}
 	return nil
 }
@@ -259,35 +301,36 @@ func (b *benchRun) consistency(ctx context.Context, queries *bench.Queries) (*pb
 	return nil, nil
 }
 
-// showProgress sets up progress output for load: a running count of responses, and one line after each run.
-// On a terminal, the count is updated in place. Otherwise it is printed every few seconds.
-func showProgress(stdio *cli.IO, load *bench.Load) {
-	const lineEvery = 3 * time.Second
-	var counter *cli.Progress
-	var lastLine time.Time
-	load.OnProgress = func(completed int64) {
-		switch {
-		case lastLine.IsZero():
-			lastLine = time.Now()
-			counter = stdio.NewProgress("answers")
-			counter.Begin(completed)
-		case counter != nil:
-			counter.Show(completed)
-		case time.Since(lastLine) >= lineEvery:
-			lastLine = time.Now()
-			fmt.Fprintf(stdio.Err, "running: %d answers so far\n", completed)
+// showProgress sets up progress output for load: the current figures, and one line after each run. On a
+// terminal, the figures are updated in place until erase is called. Otherwise they are printed every few seconds.
+func showProgress(stdio *cli.IO, load *bench.Load) (erase func()) {
+	line := stdio.NewProgress("")
+	load.ProgressInterval = 3 * time.Second
+	if line != nil {
+		load.ProgressInterval = 500 * time.Millisecond
+	}
+	load.OnProgress = func(p bench.Progress) {
+		latency := "p99 " + timeText(p.P99)
+		if p.PerSecond == 0 {
+			latency = "no responses"
+		}
+		text := fmt.Sprintf("running: %.0f/s, %s, %s in this round", p.PerSecond, latency, numfmt.Count(p.Errors, "error"))
+		if line != nil {
+			line.ShowText(text)
+		} else {
+			fmt.Fprintln(stdio.Err, text)
 		}
 	}
 	load.OnResult = func(r *bench.Result) {
-		counter.Erase()
-		counter = nil
-		lastLine = time.Time{}
+		line.Erase()
 		offered := ""
 		if r.Offered > 0 {
 			offered = fmt.Sprintf(" of %.0f/s", r.Offered)
 		}
-		fmt.Fprintf(stdio.Err, "ran %s with %d callers: %.0f/s%s, p99 %s\n", r.Op, r.Callers, r.PerSecond, offered, timeText(r.P99))
+		fmt.Fprintf(stdio.Err, "ran %s with %d callers: %.0f/s%s, p99 %s, %s\n",
+			r.Op, r.Callers, r.PerSecond, offered, timeText(r.P99), numfmt.Count(r.Errors(), "error"))
 	}
+	return line.Erase
 }
 
 // remoteError converts a gRPC error to a *cli.RemoteError, so that it is printed in the same way as

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -26,9 +24,6 @@ func (c *spawnedCluster) start(ctx context.Context, n int, flags ...string) erro
 	if err != nil {
 		return fmt.Errorf("find the server binary: %w", err)
 	}
-	// Ignore SIGPIPE. Otherwise, piping the output to "head" would kill this process and leave the nodes
-	// running.
-	signal.Ignore(syscall.SIGPIPE)
 	*c, err = bench.StartCluster(ctx, self, n, flags...)
 	return err
 }

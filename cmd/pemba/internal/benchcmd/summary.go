@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -17,7 +18,7 @@ const (
 )
 
 // mainSeries returns the series to describe in the summary: the fastest series for the first operation in
-// --op.
+// --op. A partial report may lack that operation, and then its first series is used.
 func mainSeries(r *bench.Report) *bench.Series {
 	var best *bench.Series
 	for i := range r.Series {
@@ -25,7 +26,7 @@ func mainSeries(r *bench.Report) *bench.Series {
 			best = s
 		}
 	}
-	return best
+	return cmp.Or(best, &r.Series[0])
 }
 
 // callerSweep returns all series for the first operation in --op, sorted by the number of callers.
@@ -46,6 +47,10 @@ func summary(r *bench.Report) string {
 	errors := "no errors"
 	if n := s.Errors(); n > 0 {
 		errors = numfmt.Count(n, "error")
+	}
+	if r.Partial {
+		return fmt.Sprintf("PARTIAL RESULTS: pemba answered %s with a p50 of %s, a p99 of %s and %s before the run stopped early (%s).",
+			rate, timeText(s.P50), timeText(s.P99), errors, r.StopReason)
 	}
 	if s.Failed > 0 && s.Failed == s.Errors() {
 		errors += " (all retried)"

@@ -99,8 +99,8 @@ func seriesTable(r *bench.Report) table {
 		Header: []string{
 			"operation", "callers", "requests/s", "items/s", "p50", "p90", "p99", "p99.9", "max", "errors", "allowed", "first p50", "first p99", "relative rate",
 		},
-		Legend: "Callers send their requests at the same time. Rates and percentiles are medians over the rounds. Errors are rejected requests, " +
-			"failed attempts and invalid checks. Verified answers were compared with those of an independent implementation.",
+		Legend: "Callers send their requests at the same time. Rates are medians over the rounds, and percentiles cover the requests of all rounds. " +
+			"Errors are rejected requests, failed attempts and invalid checks. Verified answers were compared with those of an independent implementation.",
 	}
 	for i := range r.Series {
 		s := &r.Series[i]
@@ -163,7 +163,7 @@ func seriesNotes(s *bench.Series, rate float64) (notes []string) {
 		notes = append(notes, "the server rejected "+numfmt.Count(s.Overloaded, "request"))
 	}
 	if s.Failed > 0 {
-		notes = append(notes, numfmt.Count(s.Failed, "failed attempt")+" had to be retried")
+		notes = append(notes, "the latencies include "+numfmt.Count(s.Failed, "failed attempt"))
 	}
 	for i, r := range s.Rounds {
 		if r.Stall != nil {
@@ -195,9 +195,13 @@ func stepTable(c *bench.Capacity) table {
 	}
 	outcomes := map[bench.Excess]string{"": "held", bench.ExcessLatency: "too slow", bench.ExcessErrors: "too many errors", bench.ExcessRate: "fell behind"}
 	for _, s := range c.Steps {
+		outcome := outcomes[s.Exceeded]
+		if s.Partial {
+			outcome = "stopped early"
+		}
 		t.add(numfmt.Thousands(s.Offered), numfmt.Thousands(s.PerSecond), numfmt.Thousands(s.Callers),
-			timeText(s.P50), timeText(s.P99), timeText(s.Max), numfmt.Thousands(s.Overloaded+s.Failed), outcomes[s.Exceeded])
-		t.paint("outcome", cli.Verdict(s.Exceeded == ""))
+			timeText(s.P50), timeText(s.P99), timeText(s.Max), numfmt.Thousands(s.Overloaded+s.Failed), outcome)
+		t.paint("outcome", cli.Verdict(s.Exceeded == "" && !s.Partial))
 		if s.Stall != nil {
 			t.note("A run at %s/s got %s.", numfmt.Thousands(s.Offered), stallText(s.Stall))
 		}
@@ -239,6 +243,9 @@ func trafficTables(r *bench.Report) []table {
 	queries.add(numfmt.Thousands(traffic.Queries), numfmt.Thousands(traffic.Distinct), fmt.Sprintf("%.1f", traffic.Passes))
 	if traffic.Passes >= 2 {
 		queries.note("Repeated queries measure the server's cache, so use more of them.")
+	}
+	for _, warning := range r.SampleWarnings {
+		queries.note("%s. A run without a fixed --rate samples all tuples.", warning)
 	}
 	if traffic.UnknownReads > 0 {
 		queries.note("The reads of %d cached queries are missing. Explaining them needs the read scope, and stops after 10 s.", traffic.UnknownReads)

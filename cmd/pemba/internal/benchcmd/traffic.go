@@ -41,7 +41,10 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (_ *bench.Queries, 
 	}
 	checks, duration := o.runSize()
 	d := bench.Draw{Conn: b.conns[0], Tenant: b.env.Tenant, Allowed: o.plan.Allowed, Seed: seed, Checks: checks, Time: duration}
-	all, err := draw(ctx, b.env, b.addrs[0], d, o.permissions)
+	// Only a fixed rate limits the load on the server.
+	d.ReadsAll = o.rate == 0 || o.bound.P99 > 0
+	all, warnings, err := draw(ctx, b.env, b.addrs[0], d, o.permissions)
+	b.sampleWarnings = warnings
 	if err != nil {
 		return nil, "", err
 	}
@@ -52,16 +55,22 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (_ *bench.Queries, 
 }
 
 // draw generates random checks from the stored tuples, for each given permission. Permissions have the form
-// TYPE#NAME, and all use the settings in d. The server address addr is used in error messages.
-func draw(ctx context.Context, env *cli.Env, addr string, d bench.Draw, permissions []string) (all []decisionlog.Line, err error) {
+// TYPE#NAME, and all use the settings in d. The server address addr is used in error messages. If it reads
+// only some of the tuples, it prints warnings and also returns them.
+func draw(ctx context.Context, env *cli.Env, addr string, d bench.Draw, permissions []string) (all []decisionlog.Line, warnings []string, err error) {
 	var drawn [][]decisionlog.Line
 	longest := 0
 	for _, p := range permissions {
 		fmt.Fprintf(env.Err, "generating queries for %s from the stored tuples\n", p)
 		d.Type, d.Permission, _ = strings.Cut(p, "#")
+		d.OnTruncated = func(tuplesRead string) {
+			warning := fmt.Sprintf("%s: the queries come from only %s, so they may not be typical", p, tuplesRead)
+			cli.Warnf(env.Err, "%s", warning)
+			warnings = append(warnings, warning)
+		}
 		lines, isMixed, err := d.Lines(ctx)
 		if err != nil {
-			return nil, remoteError(addr, fmt.Errorf("--permission %s: %w", p, err))
+			return nil, nil, remoteError(addr, fmt.Errorf("--permission %s: %w", p, err))
 		}
 		if !isMixed {
 			cli.Warnf(env.Err, "%s: either all or none of the generated queries are allowed, so --allowed-ratio has no effect", p)
@@ -75,7 +84,7 @@ func draw(ctx context.Context, env *cli.Env, addr string, d bench.Draw, permissi
 			all = append(all, lines[i%len(lines)])
 		}
 	}
-	return all, nil
+	return all, warnings, nil
 }
 
 // identifyChecks returns a string that contains a checksum of the checks. A later run compares the string to

@@ -224,7 +224,7 @@ func (t *trialRun) drawQueries(ctx context.Context) (queries []trial.Query, err 
 	size := int(min(o.rate*o.duration.Seconds(), trial.MaxQueries)) / len(o.permissions)
 	seed := cmp.Or(o.order, uint64(time.Now().UnixNano()))
 	d := bench.Draw{Conn: t.conn, Tenant: t.env.Tenant, Allowed: o.allowed, Seed: seed, Checks: max(size, 1), Time: o.duration / n}
-	lines, err := draw(ctx, t.env, t.addr, d, o.permissions)
+	lines, _, err := draw(ctx, t.env, t.addr, d, o.permissions)
 	if err != nil {
 		return nil, err
 	}

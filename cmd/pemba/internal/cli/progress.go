@@ -52,6 +52,13 @@ func (p *Progress) Show(count int64) {
 	p.write(count, "")
 }
 
+// ShowText replaces the line with text, which must not contain untrusted input.
+func (p *Progress) ShowText(text string) {
+	if p != nil {
+		fmt.Fprintf(p.out, "\r%s\x1b[K", text)
+	}
+}
+
 // Done prints the final count and ends the line, if a count was shown before.
 func (p *Progress) Done(count int64) {
 	if p != nil && p.shown {
