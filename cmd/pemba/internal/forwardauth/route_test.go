@@ -163,9 +163,14 @@ func TestResolve_ComparesEveryRequirementOfANearMiss(t *testing.T) {
 		{user + ", scopes: [b, a]", user + ", scopes: [a, b]", "GET POST"},
 		{user + ", scopes: [write]", user + ", scopes: [read]", ""},
 		{user + ", scopes: [a, b]", user + ", scopes: [a]", "POST"},
-		{check, check + ", scopes: [a]", "POST"},
-		{check + ", context: {a: time}", check, "POST"},
-		{check + ", context: {a: claim:b}", check + ", context: {a: claim:c}", "POST"},
+		{check, check + ", scopes: [a]", ""},
+		{check, "object: 'site:b', permission: view", ""},
+		{check, "object: 'site:a', permission: edit", ""},
+		{check, user + ", scopes: [a]", ""},
+		{check, user, "POST"},
+		{check, public, "POST"},
+		{check + ", context: {a: time}", check, ""},
+		{check + ", context: {a: claim:b}", check + ", context: {a: claim:c}", ""},
 		{check + ", context: {a: claim:b}", check + ", context: {a: claim:b}", "GET POST"},
 	} {
 		config := parse(t, jwtPreamble("https://a", "audience: b")+fmt.Sprintf("routes: [{match: /, %s}, {match: GET /me, %s}]", c.catchAll, c.me))
@@ -184,6 +189,33 @@ func TestResolve_AdmitsSeparateScopesForReadsAndWrites(t *testing.T) {
   - {match: "/api/", authenticated: true, scopes: %s}`, scopes))
 		if got := resolve(config, "POST", "app", "/api/x"); (got != "rejected") != isAdmitted {
 			t.Errorf("with the scopes %s: got %q, want the request to be admitted: %t", scopes, got, isAdmitted)
+		}
+	}
+}
+
+func TestResolve_AdmitsOnlyDeliberateSplitsByMethod(t *testing.T) {
+	for _, c := range []struct {
+		get, other, uri string
+		isSplit         bool
+	}{
+		{"/d/{id}", "/d/{id}", "/d/a", true},
+		{" /d/{id}", "/d/{name}", "/d/a", true},
+		{"/d/{path...}", "/d/", "/d/a", true},
+		{"/d/{id}", "POST /", "/d/a", true},
+		{"/d/{id}", "/", "/d/a", false},
+		{"/d/{id}", "/", "/D/a/", false},
+		{"/d/{id}", "/d/{id...}", "/d/a", false},
+		{"/d/{id}", "/d/{id}/", "/d/a/", false},
+		{"/d/{id}", "/d/{id}/{$}", "/d/a/", false},
+		{"/d/{id}", "/D/{id}", "/D/a", false},
+		{"/d/{id}", "/{kind}/{id}", "/d/a", false},
+		{"app/d/{id}", "/d/{id}", "/d/a", false},
+	} {
+		config := parse(t, preamble+fmt.Sprintf(`routes:
+  - {match: "GET %s", object: "site:a", permission: view}
+  - {match: "%s", object: "site:a", permission: edit}`, c.get, c.other))
+		if got := resolve(config, "POST", "app", c.uri); (got != "rejected") != c.isSplit {
+			t.Errorf("%+v: got %q", c, got)
 		}
 	}
 }
@@ -269,34 +301,51 @@ func TestResolve_AgreesWithServeMuxOnRandomRoutes(t *testing.T) {
 	}
 }
 
-// FuzzResolve checks that a strict backend and a lenient one both serve what has been checked.
+// FuzzResolve checks that a strict backend and a lenient one both serve what has been checked, with a public
+// catch-all and with a checked one. Unless the route names its method, the backends may treat every method as GET.
 func FuzzResolve(f *testing.F) {
-	config := parse(f, preamble+hostileRoutes)
-	strict, lenient := newBackend(config, func(s string) string { return s }), newBackend(config, strings.ToLower)
+	withPublic := newComparison(parse(f, preamble+hostileRoutes))
+	withCheck := newComparison(parse(f, preamble+strings.Replace(hostileRoutes, "public: true", "object: 'site:all', permission: view", 1)))
 	for _, uri := range []string{"/admin", "/ADMIN/", "/x/%2e%2e/admin", "/documents/Plan/acl?x", "/files/a/b%2Fc", "/documents/a/acl;x", "/%2561dmin"} {
 		f.Add("GET", "app", uri)
+		f.Add("POST", "app", uri)
 		f.Add("DELETE", "Admin.example.com.:80", uri)
 	}
 	f.Fuzz(func(t *testing.T, method, host, uri string) {
-		checked := resolve(config, method, host, uri)
-		if checked == "rejected" {
+		withPublic(t, method, host, uri)
+		withCheck(t, method, host, uri)
+	})
+}
+
+// newComparison returns a function that compares what config checks for a request with what backends serve.
+func newComparison(config *Config) func(t *testing.T, method, host, uri string) {
+	strict, lenient := newBackend(config, func(s string) string { return s }), newBackend(config, strings.ToLower)
+	return func(t *testing.T, method, host, uri string) {
+		route, _, err := config.Resolve(method, host, uri)
+		if err != nil {
 			return
+		}
+		checked, methods := resolve(config, method, host, uri), []string{method}
+		if route.pattern.method == "" {
+			methods = append(methods, http.MethodGet)
 		}
 		u, err := url.ParseRequestURI(uri)
 		harness.NoError(t, err)
-		if got := served(strict, method, host, u); got != checked && got != "" {
-			t.Errorf("%s %s %s: got %q from ServeMux, want %q", method, host, uri, got, checked)
-		}
 		again := u.Path
 		if twice, err := url.PathUnescape(again); err == nil {
 			again = twice
 		}
 		again, _, _ = strings.Cut(strings.ReplaceAll(again, `\`, "/"), ";")
-		host = strings.TrimSuffix(strings.Split(strings.ToLower(host), ":")[0], ".")
-		got := served(lenient, strings.ToUpper(method), host, &url.URL{Path: path.Clean(strings.ToLower(again))})
-		// The case of an ID is a stated limit.
-		if got != strings.ToLower(checked) && got != "" {
-			t.Errorf("%s %s %s: got %q from a lenient backend, want %q", method, host, uri, got, checked)
+		foldedHost := strings.TrimSuffix(strings.Split(strings.ToLower(host), ":")[0], ".")
+		for _, readAs := range methods {
+			if got := served(strict, readAs, host, u); got != checked && got != "" {
+				t.Errorf("%s %s %s as %s: got %q from ServeMux, want %q", method, host, uri, readAs, got, checked)
+			}
+			got := served(lenient, strings.ToUpper(readAs), foldedHost, &url.URL{Path: path.Clean(strings.ToLower(again))})
+			// The case of an ID is a stated limit.
+			if got != strings.ToLower(checked) && got != "" {
+				t.Errorf("%s %s %s as %s: got %q from a lenient backend, want %q", method, host, uri, readAs, got, checked)
+			}
 		}
-	})
+	}
 }
