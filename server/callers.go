@@ -200,7 +200,7 @@ func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token s
 	var line callerLine
 	var unverified error
 	for _, l := range table.claims {
-		if value, err := claims.Lookup(l.name); hasClaim(value, l.value) {
+		if value, err := claims.Lookup(l.name); hasClaim(l.name, value, l.value) {
 			line, unverified = l, err
 			break
 		}
@@ -227,8 +227,12 @@ func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token s
 // maxSubject is the maximum length of an ID token's subject (OpenID Connect Core 1.0, section 2).
 const maxSubject = 255
 
-// hasClaim reports whether claim equals value or is a list that contains value.
-func hasClaim(claim any, value string) bool {
+// hasClaim reports whether claim equals value or is a list that contains value. The claims named scope and
+// scp may also be space-separated lists (RFC 6749, section 3.3).
+func hasClaim(name string, claim any, value string) bool {
+	if text, ok := claim.(string); ok && (name == "scope" || name == "scp") {
+		return text == value || slices.Contains(strings.Split(text, " "), value)
+	}
 	if list, ok := claim.([]any); ok {
 		return slices.Contains(list, any(value))
 	}

@@ -57,6 +57,9 @@ func TestIDTokens_FollowTheRulesOfTheIAM(t *testing.T) {
 		"oidc:realm_access.roles=clerk scopes=check",
 		"oidc:kubernetes.io.pod.name=web scopes=watch",
 		"oidc:https://example.com/roles=clerk scopes=audit",
+		"oidc:scope=a scopes=check",
+		"oidc:scp=a scopes=read",
+		"oidc:app.scope=a scopes=write",
 	)}))
 	type claims = map[string]any
 	const invalid, unlistedCallerError = "INVALID_ID_TOKEN", "CALLER_NOT_ALLOWED"
@@ -96,6 +99,13 @@ func TestIDTokens_FollowTheRulesOfTheIAM(t *testing.T) {
 		{claims{"realm_access": "clerk", "roles": "clerk"}, unlistedCallerError},
 		{claims{"kubernetes.io": claims{"pod": claims{"name": "web"}}}, "watch"},
 		{claims{"https://example.com/roles": []string{"clerk"}}, "audit"},
+
+		{claims{"scope": "a"}, "check"},
+		{claims{"scope": "a b"}, "check"},
+		{claims{"scp": "b a c"}, "read"},
+		{claims{"scp": []string{"b", "a"}}, "read"},
+		{claims{"scope": "ab b\ta", "scp": []string{"a b"}}, unlistedCallerError},
+		{claims{"groups": "former staff", "app": claims{"scope": "a b"}}, unlistedCallerError},
 	} {
 		me := c.whoami(idToken(issuer, test.claims))
 		got := strings.Join(me.GetScopes(), ",")
@@ -128,7 +138,9 @@ func TestIDTokens_MayLackAnAudienceOnlyForListedClients(t *testing.T) {
 			{claims{"client_id": "other"}, false},
 			{claims{"client_id": "job"}, false}, // A line of the keys file does not list a client.
 			{claims{"client_id": "cli", "aud": "other"}, false},
-			{claims{"client_id": "cli", "aud": []string{}}, false},
+			{claims{"client_id": "cli", "aud": []string{}}, isAllowed},
+			{claims{"client_id": "other", "aud": []string{}}, false},
+			{claims{"client_id": "cli", "aud": ""}, false},
 		} {
 			all := claims{"iss": "shop", "sub": "ann", "exp": time.Now().Add(time.Hour).Unix()}
 			maps.Copy(all, test.claims)

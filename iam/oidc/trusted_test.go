@@ -1,10 +1,13 @@
 package oidc
 
 import (
+	"bytes"
+	"context"
 	"crypto/ed25519"
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -105,5 +108,55 @@ func TestTrustedIssuer_RelaxesNothingForOtherVerifiers(t *testing.T) {
 	var rejected *Error
 	if _, err := users.Verify(t.Context(), p.URL, []string{"api", "web"}, token); !errors.As(err, &rejected) {
 		t.Errorf("a user's issuer without an audience: got %v, want a rejection", err)
+	}
+}
+
+func TestTrustedIssuer_FollowsARecoveryOrRotationWithinSeconds(t *testing.T) {
+	c, p := new(clock), newProvider(t)
+	issuer := &TrustedIssuer{Issuer: p.URL, Audience: "app"}
+	v := issuer.NewVerifier(Config{Now: c.now})
+	p.breakDown(http.NotFound)
+	if issuer.FetchKeys(t.Context(), v) == nil {
+		t.Fatal("got keys from a broken issuer")
+	}
+	p.breakDown(nil)
+	for i, id := range []string{"k1", "k2", "k2", "", ""} {
+		p.rotate(t, id)
+		token := p.token(t, id, nil)
+		if _, err := issuer.Verify(t.Context(), v, token); err == nil {
+			t.Errorf("key %d: got no error, want no fetch right after the last one", i)
+		}
+		c.advance(5 * time.Second)
+		if _, err := issuer.Verify(t.Context(), v, token); err != nil {
+			t.Errorf("key %d: %v", i, err)
+		}
+	}
+}
+
+func TestTrustedIssuer_LogsAFailedRefreshAndDoesNotWaitForRetries(t *testing.T) {
+	c, p, transport := new(clock), newProvider(t), &hangingTransport{end: t.Context().Done()}
+	var log bytes.Buffer
+	issuer := &TrustedIssuer{Issuer: p.URL, Audience: "app"}
+	v := issuer.NewVerifier(Config{Now: c.now, Transport: transport, RefreshTimeout: time.Hour, Log: slog.New(slog.NewTextHandler(&log, nil))})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if err := issuer.FetchKeys(ctx, v); err != nil {
+		t.Fatal(err)
+	}
+	p.rotate(t, "k2")
+	p.breakDown(http.NotFound)
+	for _, step := range []struct {
+		wait     time.Duration
+		warnings int
+	}{{refreshAfter, 1}, {trustedFetchInterval, 1}, {warnInterval, 2}} {
+		c.advance(step.wait)
+		if _, err := issuer.Verify(ctx, v, p.token(t, "k2", nil)); err == nil || strings.Count(log.String(), "404 Not Found") != step.warnings {
+			t.Errorf("%+v: got %v and the log %q", step, err, &log)
+		}
+	}
+	transport.isHung.Store(true)
+	c.advance(trustedFetchInterval)
+	if _, err := issuer.Verify(ctx, v, p.token(t, "k1", func(m map[string]any) { m["exp"] = noon.Add(maxAge).Unix() })); err != nil {
+		t.Errorf("got %v, want Verify to use the cached key", err)
 	}
 }

@@ -308,7 +308,7 @@ func (h *hangingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func TestVerify_UsesACachedKeyAfterTheRefreshTimeout(t *testing.T) {
 	c, p, transport := new(clock), newProvider(t), &hangingTransport{end: t.Context().Done()}
-	v := New(Config{AllowHosts: []string{"127.0.0.1"}, Now: c.now, Transport: transport, RefreshTimeout: time.Nanosecond})
+	v := (&TrustedIssuer{Issuer: p.URL}).NewVerifier(Config{Now: c.now, Transport: transport})
 	token := p.token(t, "k1", func(m map[string]any) { m["exp"] = noon.Add(100 * time.Hour).Unix() })
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

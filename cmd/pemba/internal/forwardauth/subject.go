@@ -34,7 +34,7 @@ type JWTConfig struct {
 	Audience       string `yaml:"audience"`
 	// ClientIDs, if set, lists the accepted OAuth clients.
 	ClientIDs []string `yaml:"client_ids"`
-	// AllowMissingAudience accepts tokens without the claim aud. It requires ClientIDs.
+	// AllowMissingAudience accepts tokens whose claim aud is missing or an empty list. It requires ClientIDs.
 	AllowMissingAudience bool `yaml:"allow_missing_audience"`
 	// SubjectClaim names the claim that holds the subject's ID. The default is sub.
 	SubjectClaim string `yaml:"subject_claim"`

@@ -56,10 +56,11 @@ func TestAuthorizer_AcceptsTheTokensOfCommonProviders(t *testing.T) {
 		},
 	}, {
 		"client_ids: [web], allow_missing_audience: true",
-		[]claims{{"aud": none, "client_id": "web"}},
+		[]claims{{"aud": none, "client_id": "web"}, {"aud": []string{}, "client_id": "web"}},
 		[]claims{
+			{"aud": []string{}}, {"aud": []string{}, "client_id": "other"},
 			{"aud": none}, {"aud": none, "client_id": "other"}, {"aud": "web"}, {"aud": "web", "azp": "web"},
-			{"aud": "", "client_id": "web"}, {"aud": []string{}, "client_id": "web"}, {"aud": nil, "client_id": "web"},
+			{"aud": "", "client_id": "web"}, {"aud": []string{""}, "client_id": "web"}, {"aud": nil, "client_id": "web"},
 		},
 	}, {
 		"audience: api, client_ids: [web], allow_missing_audience: true",
