@@ -33,6 +33,10 @@ type conn struct {
 	// acceptedAt and jitter determine when the connection is renewed. See port.isOld.
 	acceptedAt time.Time
 	jitter     float64
+	// admitted is closed when the connection may be read. admittedAt is when it joined the anonymous
+	// connections, or zero. It is guarded by connTable.mu.
+	admitted   chan struct{}
+	admittedAt time.Time
 
 	// peer is the remote address of the socket, and isProxy reports whether that address is a trusted proxy.
 	// To get the address of a request's client, use call.source instead.
@@ -137,9 +141,16 @@ func (c *conn) releaseLingering() {
 // sweepInterval is how often sweep runs. A closed connection may count toward the limits for this long.
 const sweepInterval = 250 * time.Millisecond
 
+// maxConnWait is how long a new connection may wait for room among the anonymous ones. It is also how long an
+// anonymous connection counts as young. The wait is part of connectTimeout.
+const maxConnWait = connectTimeout / 2
+
 // A connTable counts and limits client connections. A connection is anonymous until an authenticated caller
 // uses it. If there are too many anonymous connections, the table closes an old one. Rejecting the new
 // connection instead would also lock out callers that are about to present credentials.
+//
+// In a burst, even the oldest connection is about to present credentials. So a connection that would evict a
+// young one from its own network waits instead. It is not read meanwhile, so it needs no buffers.
 //
 // A trusted proxy carries requests for many clients, so the per-address limit would be too low for it.
 // Instead, all trusted proxies together get the share of one authenticated caller. Once that share is used
@@ -147,7 +158,9 @@ const sweepInterval = 250 * time.Millisecond
 type connTable struct {
 	// clients is the budget of authenticated connections, which is shared among their owners.
 	clients *budget
-	// maxAnonymous limits anonymous connections.
+	// limit applies to all connections, including those that wait.
+	limit int
+	// maxAnonymous limits the anonymous connections that have been admitted.
 	maxAnonymous int
 	proxies      Proxies
 	rejections   *rejectionLog
@@ -155,11 +168,30 @@ type connTable struct {
 	// mu guards the fields below.
 	mu   sync.Mutex
 	open map[*conn]struct{}
-	// anonymous lists the anonymous connections of each network, oldest first. It has no empty lists.
-	anonymous  map[string][]*conn
-	nAnonymous int
+	// Each open connection without an owner is in either waiting or anonymous.
+	waiting, anonymous connQueues
+	nAnonymous         int
+	// evicted holds the connections that unlock must close.
+	evicted []*conn
 	// isSweeping is true while a timer is set to call sweep.
 	isSweeping bool
+}
+
+// connQueues lists connections by their network, oldest first. It has no empty lists.
+type connQueues map[string][]*conn
+
+func (q connQueues) add(c *conn) { q[c.peer.network] = append(q[c.peer.network], c) }
+
+func (q connQueues) remove(c *conn) {
+	q[c.peer.network] = slices.DeleteFunc(q[c.peer.network], func(other *conn) bool { return other == c })
+	if len(q[c.peer.network]) == 0 {
+		delete(q, c.peer.network)
+	}
+}
+
+// longest returns the longest list. q must not be empty.
+func (q connQueues) longest() []*conn {
+	return slices.MaxFunc(slices.Collect(maps.Values(q)), func(a, b []*conn) int { return len(a) - len(b) })
 }
 
 // proxiesOwner is the owner that all connections from trusted proxies are charged to.
@@ -171,32 +203,23 @@ func newConnTable(limit int, proxies Proxies, rejections *rejectionLog) *connTab
 	anonymous := max(limit/4, 2)
 	size := int64(max(limit-anonymous, 1))
 	return &connTable{
-		clients:      &budget{Budget: work.Budget{Name: "connections", Size: size}, pool: ClientPool, reason: apierr.ConnectionLimitExceeded},
-		maxAnonymous: anonymous, rejections: rejections, proxies: proxies, open: map[*conn]struct{}{}, anonymous: map[string][]*conn{},
+		clients: &budget{Budget: work.Budget{Name: "connections", Size: size}, pool: ClientPool, reason: apierr.ConnectionLimitExceeded},
+		limit:   limit, maxAnonymous: anonymous, rejections: rejections, proxies: proxies,
+		open: map[*conn]struct{}{}, waiting: connQueues{}, anonymous: connQueues{},
 	}
 }
 
-// add registers a new connection. If there are then too many connections, it closes an older one.
+// add registers a new connection. If there are then too many connections, it closes an older one. The caller
+// must call await before it reads from the connection.
 func (t *connTable) add(raw net.Conn) *conn {
-	c := &conn{Conn: raw, raw: raw, table: t, served: make(chan struct{}), lingering: map[*call]struct{}{}, acceptedAt: time.Now(), jitter: randomJitter()}
-	c.peer, c.isProxy = t.proxies.peer(raw.RemoteAddr())
-	if victim := t.insert(c); victim != nil {
-		victim.raw.Close()
-		t.remove(victim)
-		t.rejections.add(victim.peer.address, "", &authz.Error{Reason: apierr.ConnectionLimitExceeded,
-			Message: fmt.Sprintf("closed the oldest connection without credentials; this node's limit is %d, of which each address gets a share", t.maxAnonymous)})
+	c := &conn{
+		Conn: raw, raw: raw, table: t, served: make(chan struct{}), admitted: make(chan struct{}), lingering: map[*call]struct{}{},
+		jitter: randomJitter(),
 	}
-	return c
-}
-
-// insert adds c to the table. If there are too many anonymous connections, it evicts one and returns it for
-// the caller to close.
-//
-// If c's network has used up its share, insert evicts that network's oldest connection. Otherwise it evicts
-// the oldest connection of the network with the most anonymous connections.
-func (t *connTable) insert(c *conn) (victim *conn) {
+	c.peer, c.isProxy = t.proxies.peer(raw.RemoteAddr())
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.unlock()
+	c.acceptedAt = time.Now()
 	t.open[c] = struct{}{}
 	if !t.isSweeping {
 		t.isSweeping = true
@@ -204,23 +227,88 @@ func (t *connTable) insert(c *conn) (victim *conn) {
 	}
 	if c.isProxy && t.clients.Take(proxiesOwner, 1) == nil {
 		c.owner.Store(&proxiesOwner)
-		return nil
+		close(c.admitted)
+	} else {
+		t.waiting.add(c)
+		t.advanceLocked(c.peer.network)
 	}
-	// Even legitimate clients start out anonymous, so give an address as large a share as an authenticated
-	// owner would get.
-	sameNetwork := t.anonymous[c.peer.network]
-	share := work.Share(work.OwnerPart, int64(t.maxAnonymous), int64(t.nAnonymous-len(sameNetwork)), 0)
-	if int64(len(sameNetwork)) >= max(share, 1) {
-		victim = sameNetwork[0]
+	// At the total limit, the network with the most waiting connections makes room, by evicting young ones.
+	for len(t.open) > t.limit && len(t.waiting) > 0 {
+		t.admitLocked(t.waiting.longest()[0])
+	}
+	return c
+}
+
+// await blocks until c is admitted, which takes at most maxConnWait. It fails if ctx ends or c is evicted.
+func (t *connTable) await(ctx context.Context, c *conn) error {
+	select {
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-c.admitted:
+	case <-time.After(maxConnWait):
+	}
+	t.mu.Lock()
+	defer t.unlock()
+	t.advanceLocked(c.peer.network)
+	// When many waits end together, c may have been evicted already. Its socket may still be open, and reading
+	// it would take memory beyond the limit.
+	if _, isOpen := t.open[c]; !isOpen {
+		return net.ErrClosed
+	}
+	return nil
+}
+
+// advanceLocked admits a network's waiting connections in order, until one has to keep waiting.
+func (t *connTable) advanceLocked(network string) {
+	for len(t.waiting[network]) > 0 {
+		next := t.waiting[network][0]
+		wouldEvictYoung := t.hasUsedShareLocked(network) && time.Since(t.anonymous[network][0].admittedAt) < maxConnWait
+		if wouldEvictYoung && time.Since(next.acceptedAt) < maxConnWait {
+			return
+		}
+		t.admitLocked(next)
+	}
+}
+
+// hasUsedShareLocked reports whether a network has used up its share of the anonymous connections. Even
+// legitimate clients start out anonymous, so the share is as large as an authenticated owner's.
+func (t *connTable) hasUsedShareLocked(network string) bool {
+	held := len(t.anonymous[network])
+	return int64(held) >= max(work.Share(work.OwnerPart, int64(t.maxAnonymous), int64(t.nAnonymous-held), 0), 1)
+}
+
+// admitLocked turns a waiting connection into an anonymous one. If c's network has used up its share, it evicts
+// that network's oldest connection. Otherwise, if there are too many anonymous connections, it evicts the oldest
+// one of the network that has the most.
+func (t *connTable) admitLocked(c *conn) {
+	var victim *conn
+	if t.hasUsedShareLocked(c.peer.network) {
+		victim = t.anonymous[c.peer.network][0]
 	} else if t.nAnonymous >= t.maxAnonymous {
-		victim = slices.MaxFunc(slices.Collect(maps.Values(t.anonymous)), func(a, b []*conn) int { return len(a) - len(b) })[0]
+		victim = t.anonymous.longest()[0]
 	}
 	if victim != nil {
 		t.removeLocked(victim)
+		t.evicted = append(t.evicted, victim)
 	}
-	t.anonymous[c.peer.network] = append(t.anonymous[c.peer.network], c)
+	t.waiting.remove(c)
+	t.anonymous.add(c)
 	t.nAnonymous++
-	return victim
+	c.admittedAt = time.Now()
+	close(c.admitted)
+}
+
+// unlock unlocks t.mu, and then closes the evicted connections. Code that may admit a connection must use it.
+func (t *connTable) unlock() {
+	evicted := t.evicted
+	t.evicted = nil
+	t.mu.Unlock()
+	for _, victim := range evicted {
+		victim.raw.Close()
+		victim.releaseLingering()
+		t.rejections.add(victim.peer.address, "", &authz.Error{Reason: apierr.ConnectionLimitExceeded,
+			Message: fmt.Sprintf("closed the oldest connection without credentials; this node's limit is %d, of which each address gets a share", t.maxAnonymous)})
+	}
 }
 
 // assign charges a connection to the owner that has just authenticated on it. It does nothing if the
@@ -234,7 +322,7 @@ func (t *connTable) assign(c *conn, owner work.Owner) error {
 		return nil
 	}
 	t.mu.Lock()
-	defer t.mu.Unlock()
+	defer t.unlock()
 	if _, isOpen := t.open[c]; !isOpen || c.owner.Load() != nil {
 		return nil
 	}
@@ -246,6 +334,7 @@ func (t *connTable) assign(c *conn, owner work.Owner) error {
 	}
 	t.removeAnonymousLocked(c)
 	c.owner.Store(new(owner))
+	t.advanceLocked(c.peer.network)
 	return nil
 }
 
@@ -253,7 +342,8 @@ func (t *connTable) assign(c *conn, owner work.Owner) error {
 func (t *connTable) remove(c *conn) {
 	t.mu.Lock()
 	t.removeLocked(c)
-	t.mu.Unlock()
+	t.advanceLocked(c.peer.network)
+	t.unlock()
 	c.releaseLingering()
 }
 
@@ -262,23 +352,25 @@ func (t *connTable) removeLocked(c *conn) {
 		return
 	}
 	delete(t.open, c)
-	if owner := c.owner.Load(); owner != nil {
+	switch owner := c.owner.Load(); {
+	case owner != nil:
 		t.clients.Release(*owner, 1)
-	} else {
+	case c.admittedAt.IsZero():
+		t.waiting.remove(c)
+	default:
 		t.removeAnonymousLocked(c)
 	}
 }
 
 func (t *connTable) removeAnonymousLocked(c *conn) {
 	t.nAnonymous--
-	t.anonymous[c.peer.network] = slices.DeleteFunc(t.anonymous[c.peer.network], func(other *conn) bool { return other == c })
-	if len(t.anonymous[c.peer.network]) == 0 {
-		delete(t.anonymous, c.peer.network)
-	}
+	t.anonymous.remove(c)
 }
 
 // sweep removes the connections whose sockets were closed without a call to conn.Close. That happens when
 // gRPC's own handshake fails, because gRPC then closes the socket directly.
+//
+// It also admits the waiting connections of networks whose share has grown, or whose oldest connection has aged.
 func (t *connTable) sweep() {
 	t.mu.Lock()
 	open := slices.Collect(maps.Keys(t.open))
@@ -286,7 +378,10 @@ func (t *connTable) sweep() {
 	if t.isSweeping {
 		time.AfterFunc(sweepInterval, t.sweep)
 	}
-	t.mu.Unlock()
+	for network := range t.waiting {
+		t.advanceLocked(network)
+	}
+	t.unlock()
 	for _, c := range open {
 		if isClosed(c.raw) {
 			t.remove(c)

@@ -8,12 +8,26 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/test/harness"
 )
+
+// age makes all anonymous connections old enough to be evicted.
+func (t *connTable) age() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, queue := range t.anonymous {
+		for _, c := range queue {
+			c.admittedAt = c.admittedAt.Add(-maxConnWait)
+		}
+	}
+}
 
 func TestConnections_OldAnonymousOnesAreEvicted(t *testing.T) {
 	config := Config{Authenticator: Keys(findKey), MaxConnections: 16}
@@ -30,6 +44,7 @@ func TestConnections_OldAnonymousOnesAreEvicted(t *testing.T) {
 				t.Fatal(err)
 			}
 			idle = append(idle, c)
+			s.conns.age()
 		}
 		for _, c := range idle[:7] {
 			if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -86,4 +101,104 @@ func TestConnections_SpaceForTokensHalvesTheAnonymousLimit(t *testing.T) {
 			t.Errorf("with tokens of %d bytes: got a limit of %d anonymous connections, want %d", tokenBytes, got, want)
 		}
 	}
+}
+
+// withTable runs a test with a virtual clock and a limit of 64 connections. Of those, 16 may be anonymous, and 12
+// of them from one address.
+func withTable(t *testing.T, test func(t *testing.T, table *connTable, connect func(ip string, n int) []*conn)) {
+	synctest.Test(t, func(t *testing.T) {
+		table := newConnTable(64, Proxies{}, newRejectionLog(discard, ""))
+		test(t, table, func(ip string, n int) (conns []*conn) {
+			for range n {
+				conns = append(conns, table.add(&remoteConn{ip: ip}))
+			}
+			return conns
+		})
+	})
+}
+
+// wantStates checks how many of the connections wait, and how many have been closed.
+func wantStates(t *testing.T, conns []*conn, wantWaiting, wantClosed int) {
+	t.Helper()
+	synctest.Wait()
+	waiting, closed := 0, 0
+	for _, c := range conns {
+		select {
+		case <-c.admitted:
+		default:
+			waiting++
+		}
+		if c.raw.(*remoteConn).isClosed.Load() {
+			closed++
+		}
+	}
+	if waiting != wantWaiting || closed != wantClosed {
+		t.Errorf("got %d waiting and %d closed connections, want %d and %d", waiting, closed, wantWaiting, wantClosed)
+	}
+}
+
+func TestConnections_OfABurstWaitForEachOther(t *testing.T) {
+	withTable(t, func(t *testing.T, table *connTable, connect func(string, int) []*conn) {
+		burst := connect("192.0.2.1", 60)
+		for i, c := range burst {
+			wantStates(t, burst, max(48-i, 0), 0)
+			harness.NoError(t, table.await(t.Context(), c))
+			if i%2 == 0 {
+				table.remove(c)
+			} else {
+				harness.NoError(t, table.assign(c, work.Tenant("shop")))
+			}
+		}
+	})
+}
+
+func TestConnections_WaitOnlyForYoungOnesAndNotForLong(t *testing.T) {
+	withTable(t, func(t *testing.T, table *connTable, connect func(string, int) []*conn) {
+		idle := connect("192.0.2.1", 12)
+		<-time.After(time.Second + time.Millisecond)
+		burst := connect("192.0.2.1", 13)
+		var err error
+		go func() { err = table.await(t.Context(), burst[12]) }()
+		<-time.After(maxConnWait - time.Second)
+		wantStates(t, idle, 0, 12)
+		wantStates(t, burst, 1, 0)
+		<-time.After(time.Second)
+		wantStates(t, burst, 0, 1)
+		harness.NoError(t, err)
+		if table.await(t.Context(), burst[0]) == nil {
+			t.Error("got no error for an evicted connection, want it to stay unread")
+		}
+	})
+}
+
+func TestConnections_ThatWaitMakeRoomForOtherAddresses(t *testing.T) {
+	withTable(t, func(t *testing.T, _ *connTable, connect func(string, int) []*conn) {
+		flood := connect("192.0.2.1", 100)
+		wantStates(t, flood, 52, 36)
+		wantStates(t, connect("192.0.2.2", 3), 0, 0)
+		wantStates(t, connect("192.0.2.2", 7), 7, 0)
+		wantStates(t, flood, 42, 46)
+	})
+}
+
+func TestConnections_ThatWaitAreNotReadAndDoNotDelayShutdown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, lis := New(Config{Log: discard, MaxConnections: 16}), &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
+		served, written := make(chan error, 1), make(chan error, 1)
+		go func() { served <- s.Serve(lis) }()
+		for range 3 {
+			lis.connect()
+		}
+		synctest.Wait()
+		go func() {
+			_, err := lis.connect().Write([]byte("G"))
+			written <- err
+		}()
+		synctest.Wait()
+		began := time.Now()
+		harness.NoError(t, errors.Join(s.Shutdown(t.Context()), <-served))
+		if err := <-written; err == nil || time.Since(began) != 0 {
+			t.Errorf("got %v after %v, want the connection to be closed at once, unread", err, time.Since(began))
+		}
+	})
 }

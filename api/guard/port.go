@@ -87,8 +87,11 @@ func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 	return nil, nil, credentials.ErrConnDispatched
 }
 
-// handshake does the TLS handshake and finds out which protocol the client speaks.
+// handshake waits until c may be read, does the TLS handshake, and finds out which protocol the client speaks.
 func (p *port) handshake(c *conn) (isHTTP bool, err error) {
+	if err := p.conns.await(p.stopping, c); err != nil {
+		return false, err
+	}
 	if p.tls != nil {
 		secure := tls.Server(c.raw, p.tls)
 		if err := secure.Handshake(); err != nil {

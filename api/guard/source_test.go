@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/pemba-authz/pemba/audit"
@@ -101,13 +102,13 @@ func TestSource_IsForwardedOnlyByTrustedProxies(t *testing.T) {
 type remoteConn struct {
 	net.Conn
 	ip       string
-	isClosed bool
+	isClosed atomic.Bool
 }
 
 func (c *remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.ParseIP(c.ip), Port: 1} }
 
 func (c *remoteConn) Close() error {
-	c.isClosed = true
+	c.isClosed.Store(true)
 	return nil
 }
 
@@ -131,7 +132,7 @@ func TestConnections_OfTrustedProxiesAreNotAnonymous(t *testing.T) {
 		connect(fmt.Sprint("10.0.1.", i))
 	}
 	for i, c := range proxied {
-		if c.isClosed {
+		if c.isClosed.Load() {
 			t.Errorf("connection %d of the proxy was closed", i)
 		}
 	}

@@ -98,8 +98,12 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 
 	// The client port closes its oldest connections to make room.
 	for range 200 {
-		connect(t, s.addr, clientHello)
+		conn, err := net.Dial("tcp", s.addr)
+		harness.NoError(t, err)
+		t.Cleanup(func() { conn.Close() })
 	}
+	// This connection gets its response after all the others have had their turn.
+	harness.Eventually(t, "a new connection is served", func() bool { return connect(t, s.addr, clientHello) })
 	if status, text := s.get(t, "/readyz"); status != 200 {
 		t.Errorf("/readyz: status %d, %s", status, text)
 	}

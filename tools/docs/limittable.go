@@ -142,6 +142,11 @@ var limitSections = []struct {
 				"`--memory-limit`", Overloaded},
 			{"connections", "{api/guard.defaultConnections}, or one for each {bytes api/guard.memoryPerRequest} of memory",
 				"`--memory-limit`, `ulimit -n`", ConnectionLimitExceeded},
+			{"authenticated connections", "3/4 of all connections, so 9/16 for one owner", fixed, ConnectionLimitExceeded},
+			{"anonymous connections, which have not sent valid credentials yet",
+				"1/4 of all connections, so 3/16 for one address; half of that with `--oidc-issuer`", fixed, ConnectionLimitExceeded},
+			{"how long a new connection beyond its address's share waits, unread, before the address's oldest anonymous connection is closed",
+				"up to {api/guard.maxConnWait}, while the total limit has room", fixed, ConnectionLimitExceeded},
 			{"bytes in large messages, separately for queries, writes and unread responses",
 				"{bytes api/guard.defaultBytes}, or 1/{api/guard.queryDivisor}, 1/{api/guard.writeDivisor} and " +
 					"1/{api/guard.responseDivisor} of the memory", "`--memory-limit`", Overloaded},
