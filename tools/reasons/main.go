@@ -138,7 +138,7 @@ that apply to it. Later versions may add keys and values. Only [some keys](compa
 | line, column, hint | The position of a schema error, and how to fix it. For a row filter, column is a column to add |
 | tuple, caveat, constraint, sync, shape | What the error is about |
 | count, shapes, examples | The stored tuples that a new schema does not allow |
-| deleted, start_token, cause | How many tuples a failed deletion has deleted, the consistency token before it, and the reason for the failure |
+| deleted, start_token, end_token, cause | How many tuples a failed deletion has deleted, the tokens before it and (if known) after it, and why it failed |
 | durable | How many tuples a failed SpiceDB import has written |
 | scope, permission | What the caller lacks |
 | resource, subject, service, key_id, field | The IAM resource, subject, service, key, and token field or claim that the error is about |

@@ -2,11 +2,16 @@ package datacmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -24,7 +29,7 @@ type objectDeletion struct {
 
 // run deletes the object's tuples and prints the result. It is not an error if the server keeps tuples that
 // deny the object access.
-func (d *objectDeletion) run(ctx context.Context, s *cli.Servers, dryRun bool) error {
+func (d *objectDeletion) run(ctx context.Context, cmd *cobra.Command, s *cli.Servers, dryRun bool) error {
 	object, err := tuple.ParseObject(d.objectText)
 	if err != nil {
 		return err
@@ -33,7 +38,7 @@ func (d *objectDeletion) run(ctx context.Context, s *cli.Servers, dryRun bool) e
 		Object: object, AllowAccessGain: d.allowAccessGain, DryRun: dryRun, Timeout: max(s.Timeout, minObjectTimeout),
 	})
 	if err != nil {
-		return s.WrapWriteError(err, "the outcome is unknown; rerun the command to delete what is left")
+		return d.wrapError(cmd, s, object, err)
 	}
 	if len(result.DeletedTuples)+len(result.KeptTuples) == 0 {
 		if (tuple.Filter{ID: object.ID}).LooksLikePattern() {
@@ -45,6 +50,31 @@ func (d *objectDeletion) run(ctx context.Context, s *cli.Servers, dryRun bool) e
 		return d.printJSON(result)
 	}
 	return d.print(result, dryRun)
+}
+
+// wrapError describes a failed deletion. If the server has deleted some tuples anyway, it adds the undo command.
+func (d *objectDeletion) wrapError(cmd *cobra.Command, s *cli.Servers, object tuple.Object, err error) error {
+	wrapped := s.WrapWriteError(err, "the outcome is unknown; rerun the command to delete what is left")
+	e, ok := errors.AsType[*client.Error](err)
+	if !ok || e.Metadata["start_token"] == "" {
+		return wrapped
+	}
+	from, to := e.Metadata["start_token"], cmp.Or(e.Metadata["end_token"], bulk.Now)
+	// A deletion without an end token has stopped midway. Unlike a rejected one, it may have deleted the object's own tuples.
+	return &cli.HintError{Err: wrapped, Hint: undoDeletionHint(d.env, cmd, object, from, to, to == bulk.Now)}
+}
+
+// undoDeletionHint returns the commands that undo the deletion of an object between two tokens. If the deletion
+// included the object's own tuples, they are restored first, because other objects may rely on bans among them.
+func undoDeletionHint(env *cli.Env, cmd *cobra.Command, object tuple.Object, from, to string, hasOwnTuples bool) string {
+	command := func(filter string) string {
+		return env.UndoHint(cmd, from, to, "--filter", cli.ShellWord(filter), "--only", deletedTuple)
+	}
+	hint := command("@" + object.String())
+	if hasOwnTuples {
+		hint = command(object.String()+"#*@*") + "\n" + hint
+	}
+	return hint
 }
 
 func (d *objectDeletion) printJSON(result client.DeleteObjectResult) error {

@@ -102,17 +102,9 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 }
 
 // undoHint returns the commands that undo an offboarding, from the plan's start token up to the given token.
-// They first restore the tuples in which the offboarded subject is the object. Those tuples may include bans
-// that other objects rely on.
 func (o *offboarding) undoHint(subject tuple.Subject, plan *pb.Offboarding, to string) string {
-	command := func(filter string) string {
-		return o.env.UndoHint(o.cmd, plan.GetStartToken(), to, "--filter", cli.ShellWord(filter), "--only", deletedTuple)
-	}
-	hint := command("@" + subject.String())
-	if slices.ContainsFunc(plan.GetDeletedTuples(), func(t *pb.Tuple) bool { return tuplepb.From(t).Object == subject.Object() }) {
-		hint = command(subject.String()+"#*@*") + "\n" + hint
-	}
-	return hint
+	hasOwnTuples := slices.ContainsFunc(plan.GetDeletedTuples(), func(t *pb.Tuple) bool { return tuplepb.From(t).Object == subject.Object() })
+	return undoDeletionHint(o.env, o.cmd, subject.Object(), plan.GetStartToken(), to, hasOwnTuples)
 }
 
 // finish prints an offboarding's result or preview to standard output. It returns an error if the server
