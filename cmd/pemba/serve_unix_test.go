@@ -86,3 +86,12 @@ func TestServe_ReloadsOnSIGHUP(t *testing.T) {
 	node.Await("reloading the keys file")
 	node.Stop(syscall.SIGTERM, 0)
 }
+
+func TestServe_LogsTheMemoryLimitAndItsSource(t *testing.T) {
+	for limit, want := range map[string]string{"0": `300.*source=\$GOMEMLIMIT`, "400MiB": "400.*source=--memory-limit"} {
+		node := process.StartNode(t, exec.Command("env", "GOMEMLIMIT=300MiB", "pemba", "serve", "--data-dir", t.TempDir(), "--memory-limit", limit))
+		node.Await("(?m)^pemba serves")
+		node.Await("set the memory limit.*" + want)
+		node.Stop(syscall.SIGTERM, 0)
+	}
+}

@@ -12,6 +12,7 @@
 package gc
 
 import (
+	"math"
 	"os"
 	"runtime"
 	"runtime/debug"
@@ -124,13 +125,23 @@ func raisedLimit(limit, live uint64) uint64 {
 // MemoryLimit returns the default memory limit in bytes. It is 90% of the container's or the machine's
 // memory, whichever is less. GOMEMLIMIT can lower it further.
 func MemoryLimit() uint64 {
-	limit := uint64(debug.SetMemoryLimit(-1))
-	for _, provider := range []memlimit.Provider{memlimit.FromCgroup, memlimit.FromSystem} {
-		if n, err := provider(); err == nil {
-			limit = min(limit, n/10*9)
-		}
-	}
+	limit, _ := DetectMemoryLimit()
 	return limit
+}
+
+// DetectMemoryLimit is like MemoryLimit, but also describes the source of the limit.
+func DetectMemoryLimit() (limit uint64, source string) {
+	limit, source = math.MaxInt64, "no limit was detected"
+	if n := uint64(debug.SetMemoryLimit(-1)); n < limit {
+		limit, source = n, "$GOMEMLIMIT"
+	}
+	if n, err := memlimit.FromCgroup(); err == nil && n/10*9 < limit {
+		limit, source = n/10*9, "90% of the container's memory"
+	}
+	if n, err := memlimit.FromSystem(); err == nil && n/10*9 < limit {
+		limit, source = n/10*9, "90% of the machine's memory"
+	}
+	return limit, source
 }
 
 // LiveHeap returns the bytes that have survived the last collection.
