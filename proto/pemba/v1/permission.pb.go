@@ -2856,6 +2856,8 @@ type CheckRequest struct {
 	// values are ignored. It is not a google.protobuf.Struct, so that 64-bit integers stay exact.
 	ContextJson string `protobuf:"bytes,5,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
 	// Contextual tuples, which apply to this request only. The schema must allow them. Up to 1,000.
+	// A contextual tuple replaces the stored tuple with the same object, relation and subject, even if
+	// the contextual tuple has expired. It can therefore hide a stored ban.
 	ContextualTuples []*Tuple `protobuf:"bytes,6,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
 	// Selects the revision to read. The default is "any".
 	Consistency *Consistency `protobuf:"bytes,7,opt,name=consistency,proto3" json:"consistency,omitempty"`
