@@ -88,10 +88,10 @@ func hostileRequest(random *rand.Rand) (line string, headers []string) {
 			"X-Forwarded-Host: internal.example.com\r\nX-Forwarded-Host: app", "X-Forwarded-Host: internal.example.com, app",
 			"Connection: X-Forwarded-Uri, X-Forwarded-Host", "Connection: X-Original-URL\r\nX-Original-URL: /admin")
 	}
-	// A request with many disguises is nearly always rejected for one of them. So half of the requests have only one:
-	// an escape in the last segment, a handshake, a forged host or an override.
+	// A request with many disguises is nearly always rejected for one of them. So most of the requests have only one:
+	// an escape in the last segment, a handshake, a forged host, an override or another method.
 	target := pick("/admin", "/documents/salaries", "/files/salaries/body", "/documents/salaries/preview", "/documents/plan", "/public/logo", "/healthz")
-	switch random.IntN(8) {
+	switch random.IntN(9) {
 	case 0:
 		i := len(target) - 1 - random.IntN(len(path.Base(target)))
 		return fmt.Sprintf("GET %s%%%02X%s", target[:i], target[i], target[i+1:]), nil
@@ -102,6 +102,8 @@ func hostileRequest(random *rand.Rand) (line string, headers []string) {
 		return "GET " + target, []string{"Host: " + hosts[i], pick("X-Forwarded-Host", "X_Forwarded_Host", "X-Host") + ": " + hosts[1-i]}
 	case 3:
 		return "GET " + target, []string{override()}
+	case 4:
+		return pick("POST", "PUT", "PATCH") + " " + target, nil
 	}
 	plain := pick("", "", "/public/..", "/files/plan/../..", "/documents/plan/../..", "/files/plan/x/../../..") + target
 	target = ""

@@ -26,8 +26,9 @@ func TestMain(m *testing.M) { process.Main(m) }
 // timeout bounds each wait. Only a test that fails reaches it.
 const timeout = 2 * time.Minute
 
-// moreRoutes adds a weak catch-all route and its exceptions to the example's routes.
+// moreRoutes adds a public catch-all, a checked one that Ben passes, and their exceptions to the example's routes.
 const moreRoutes = `  - {match: "/", public: true}
+  - {match: "/documents/", object: "document:plan", permission: view}
   - {match: "GET /admin", object: "document:admin", permission: view}
   - {match: "GET /files/{id}/", object: "document:{id}", permission: view}
   - {match: "GET /documents/{id}/{slug}", object: "document:{id}", permission: view}
