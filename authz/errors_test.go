@@ -47,10 +47,10 @@ func TestNodeError_SendsClientsAwayFromAHangingDisk(t *testing.T) {
 func TestWatch_ReportsWhyItsContextEnded(t *testing.T) {
 	w := newWorld(t)
 	going := &Error{Reason: "NODE_SHUTTING_DOWN", Message: "this node is shutting down"}
-	stopping := &world{New(w.cluster, w.checker, Options{StartSpan: func(ctx context.Context, _ string) (context.Context, func(error)) {
+	stopping := &world{New(w.cluster, w.checker, Options{StartSpan: func(ctx context.Context, _ string) (context.Context, func()) {
 		ctx, cancel := context.WithCancelCause(ctx)
 		cancel(going)
-		return ctx, func(error) {}
+		return ctx, func() {}
 	}}), t, ""}
 	p, err := consistencytoken.Parse(w.touch("doc:a#viewer@user:ann"))
 	if err != nil {

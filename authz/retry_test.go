@@ -45,12 +45,12 @@ func TestWrite_RetryLearnsTheFirstOutcome(t *testing.T) {
 // the first attempt has succeeded.
 func TestWrite_IsNotRejectedByALaggingNode(t *testing.T) {
 	w := newWorld(t)
-	alone := &world{New(w.cluster, w.checker, Options{StartSpan: func(ctx context.Context, name string) (context.Context, func(error)) {
+	alone := &world{New(w.cluster, w.checker, Options{StartSpan: func(ctx context.Context, name string) (context.Context, func()) {
 		ctx, cancel := context.WithCancel(ctx)
 		if name == "read index" {
 			cancel()
 		}
-		return ctx, func(error) { cancel() }
+		return ctx, func() { cancel() }
 	}}), t, ""}
 	r := WriteRequest{Updates: updates(t, Touch, "doc:a#nothing@user:ann")}
 	if _, err := alone.open().Write(t.Context(), ann, r); reasonOf(t, err) != "CANCELED" {

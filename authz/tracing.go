@@ -10,16 +10,57 @@ import (
 )
 
 // A StartSpan starts a tracing span for a part of a request, such as "propose". It
-// returns the context for that part and a function that ends the span with the
-// error, if any.
-type StartSpan func(ctx context.Context, name string) (context.Context, func(error))
+// returns the context for that part and a function that ends the span.
+type StartSpan func(ctx context.Context, name string) (context.Context, func())
 
 // startSpan calls Options.StartSpan, or does nothing if that is not set.
-func (s *Service) startSpan(ctx context.Context, name string) (context.Context, func(error)) {
+func (s *Service) startSpan(ctx context.Context, name string) (context.Context, func()) {
 	if s.opts.StartSpan == nil {
-		return ctx, func(error) {}
+		return ctx, func() {}
 	}
 	return s.opts.StartSpan(ctx, name)
+}
+
+// A QuerySummary describes a check or a list without any object or subject ID. Its names come from the request, so
+// they may be invalid and of any length.
+type QuerySummary struct {
+	Tenant, Type, Permission string
+	// Result is a decision, "list" or "error".
+	Result string
+	Reads  int
+	// Listed is the number of results of a list.
+	Listed int
+}
+
+// A QueryObserver is told about each query of one request. It must be safe for concurrent use.
+type QueryObserver interface{ ObserveQuery(QuerySummary) }
+
+// observer returns the observer of the request in ctx, or nil if it has none.
+func (s *Service) observer(ctx context.Context) QueryObserver {
+	if s.opts.Observer == nil {
+		return nil
+	}
+	return s.opts.Observer(ctx)
+}
+
+// observeChecks passes the checks of a batch to the request's observer.
+func (ev *Evaluator) observeChecks(ctx context.Context, qs []Query, results []BatchItemResult) {
+	if observer := ev.service.observer(ctx); observer != nil {
+		for i := range qs {
+			observer.ObserveQuery(summarize(ev.tenant, &qs[i], &results[i].Result, results[i].Err))
+		}
+	}
+}
+
+// ObserveCheck passes a client's check, which the caller has evaluated in its own terms, to the request's observer.
+func (rt *ReservedTenant) ObserveCheck(ctx context.Context, q *Query, a *Result, err error) {
+	if observer := rt.tenant.service.observer(ctx); observer != nil {
+		observer.ObserveQuery(summarize(rt.tenant.name.stored, q, a, err))
+	}
+}
+
+func summarize(tenant string, q *Query, a *Result, err error) QuerySummary {
+	return QuerySummary{Tenant: tenant, Type: q.Object.Type, Permission: q.Permission, Result: checkOutcome(a.Decision, err).String(), Reads: a.Reads}
 }
 
 type maxWaitKey struct{}
@@ -64,17 +105,17 @@ func (l *openLog) replicateOnce(ctx context.Context, c store.Command) (store.Out
 		c.ForgetsRequests = true
 		out, err = l.full().Propose(ctx, c)
 	}
-	done(err)
+	done()
 	return out, err
 }
 
 // readIndex waits until the store has applied everything that was committed before
 // the call.
-func (l *openLog) readIndex(ctx context.Context) (err error) {
+func (l *openLog) readIndex(ctx context.Context) error {
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
 	ctx, done := l.service.startSpan(ctx, "read index")
-	defer func() { done(err) }()
+	defer done()
 	rev, err := l.full().ReadIndex(ctx)
 	if err != nil {
 		return err
@@ -84,11 +125,11 @@ func (l *openLog) readIndex(ctx context.Context) (err error) {
 
 // awaitRevision waits until the store has applied rev. It fails immediately if the
 // cluster has not committed rev.
-func (l *openLog) awaitRevision(ctx context.Context, rev uint64) (err error) {
+func (l *openLog) awaitRevision(ctx context.Context, rev uint64) error {
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
 	ctx, done := l.service.startSpan(ctx, "wait for revision")
-	defer func() { done(err) }()
+	defer done()
 	// A replica cannot ask whether rev is committed. It relies on a short timeout instead.
 	if log, isLog := l.Source.(commitlog.Log); isLog {
 		if err := log.CheckAhead(ctx, rev); err != nil {

@@ -153,6 +153,13 @@ var parentShape = authz.Shape{Type: resourceType, Relation: parentRelation, Subj
 // decide checks a permission along a path, as described at Authorize. It returns the index
 // of the path element on which the caller has the permission, or -1 if the request is denied.
 func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principal, permission string, path []Resource) (grantedAt int, err error) {
+	query := authz.Query{Permission: permission}
+	if len(path) > 0 {
+		query.Object.Type = path[0].Kind
+	}
+	total := authz.Result{Decision: authz.Denied}
+	defer func() { s.tenant.ObserveCheck(ctx, &query, &total, err) }()
+
 	name, err := s.schemaName(v, permission)
 	if err != nil {
 		return -1, err
@@ -202,11 +209,13 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 				return -1, err
 			}
 		}
-		allowed, err := holdsOn(ctx, v, c.identities(), permission, name, o, found)
+		a, err := holdsOn(ctx, v, c.identities(), permission, name, o, found)
+		total.Reads += a.Reads
 		if err != nil {
 			return -1, err
 		}
-		if allowed {
+		if a.Decision == authz.Allowed {
+			total.Decision = authz.Allowed
 			return i, nil
 		}
 		if stored {

@@ -27,23 +27,27 @@ func (c *Principal) allows(ctx context.Context, v *authz.ReservedView, name stri
 // of a custom role.
 func holds(ctx context.Context, v *authz.ReservedView, identities []tuple.Subject, name string, resource Resource) (bool, error) {
 	o := resource.object()
-	return holdsOn(ctx, v, identities, name, catalog.NameOf(name), o, v.Find(&parentShape, o.ID))
+	a, err := holdsOn(ctx, v, identities, name, catalog.NameOf(name), o, v.Find(&parentShape, o.ID))
+	return err == nil && a.Decision == authz.Allowed, err
 }
 
 // holdsOn is like holds, but takes inputs that have already been looked up: the permission's name in the
 // schema, and the result of v.Find for the resource. The engine evaluates only predefined roles, so holdsOn
-// asks it first and then checks custom roles itself.
-func holdsOn(ctx context.Context, v *authz.ReservedView, identities []tuple.Subject, name, inSchema string, o tuple.Object, found authz.Object) (bool, error) {
+// asks it first and then checks custom roles itself. The result counts only the engine's reads.
+func holdsOn(
+	ctx context.Context, v *authz.ReservedView, identities []tuple.Subject, name, inSchema string, o tuple.Object, found authz.Object,
+) (a authz.Result, err error) {
 	if !isCustomRole(name) {
-		a, err := v.CheckSet(ctx, o, inSchema, identities)
-		if err != nil {
-			return false, err
-		}
-		if a.Decision == authz.Allowed {
-			return true, nil
+		a, err = v.CheckSet(ctx, o, inSchema, identities)
+		if err != nil || a.Decision == authz.Allowed {
+			return a, err
 		}
 	}
-	return holdsByCustomRole(v, identities, name, found), nil
+	a.Decision = authz.Denied
+	if holdsByCustomRole(v, identities, name, found) {
+		a.Decision = authz.Allowed
+	}
+	return a, nil
 }
 
 // requirePermission returns an error if the caller lacks a permission.

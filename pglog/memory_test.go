@@ -13,6 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/commitlog/admission"
 	"github.com/pemba-authz/pemba/internal/system/gc"
+	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
@@ -327,5 +328,20 @@ func TestPropose_ALimitCoversTheLog(t *testing.T) {
 	}
 	if got := latest(t, n, "shop").currentHead().logBytes; !errors.Is(err, commitlog.ErrStoreFull) || got > flood.Limit*2*9/8 {
 		t.Errorf("got %v after %d bytes of entries, want ErrStoreFull after at most 2.25 MiB", err, got)
+	}
+}
+
+func TestOpen_TracesOnlyTheLoad(t *testing.T) {
+	db := newDatabaseForTest(t)
+	createMany(t, db, 1, 10)
+	n := openNode(t, Config{URL: db.OwnerURL})
+	for _, want := range []bool{true, false} {
+		tracer, spans := recorded.New(1)
+		ctx, span := tracer.Start(t.Context(), "request")
+		open(ctx, t, n, "t0")
+		span.End()
+		if _, got := spans.Below(recorded.Root)["request"]["load tenant"]; got != want {
+			t.Errorf("got the spans %v, want a load: %v", spans.Below(recorded.Root), want)
+		}
 	}
 }

@@ -10,13 +10,11 @@ import (
 	"net/http/httptest"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 
@@ -226,50 +224,6 @@ func TestAdmin_OnlyProfilesDependOnTheHost(t *testing.T) {
 	}
 }
 
-// A traceCollector is an OTLP endpoint that keeps the raw bytes of the traces that it receives.
-type traceCollector struct {
-	mu    sync.Mutex
-	bytes []byte
-}
-
-func (c *traceCollector) take(_ any, stream grpc.ServerStream) error {
-	var m emptypb.Empty // keeps the whole request as unknown fields
-	if err := stream.RecvMsg(&m); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	c.bytes = append(c.bytes, m.ProtoReflect().GetUnknown()...)
-	c.mu.Unlock()
-	return stream.SendMsg(&emptypb.Empty{})
-}
-
-func TestServer_SendsTracesAtTheLatestWhenItStops(t *testing.T) {
-	collector := &traceCollector{}
-	server := grpc.NewServer(grpc.UnknownServiceHandler(collector.take))
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	go func() { _ = server.Serve(l) }()
-	defer server.Stop()
-	t.Run("serve", func(t *testing.T) {
-		open(t, Config{NodeID: "traced", Telemetry: TelemetryConfig{OTLPEndpoint: "http://" + l.Addr().String(), TraceSampleRatio: 1}}).sendSampleRequests(t)
-	})
-	collector.mu.Lock()
-	defer collector.mu.Unlock()
-	text := string(collector.bytes)
-	for _, want := range []string{"pemba.v1.TupleService/Write", "propose", "pemba.v1.PermissionService/Check", "pemba.steps", "TYPE_NOT_FOUND", "traced"} {
-		if !strings.Contains(text, want) {
-			t.Errorf("the traces lack %q", want)
-		}
-	}
-	for _, secret := range []string{"doc:a", "annabelle"} {
-		if strings.Contains(text, secret) {
-			t.Errorf("the traces hold %q", secret)
-		}
-	}
-}
-
 func TestAdmin_ProfilesAreForThisMachine(t *testing.T) {
 	h := loopbackOnly(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "profile") })
 	for _, c := range []struct {
@@ -312,22 +266,5 @@ func TestAdmin_OnlyAnExplicitAddressMustBeFree(t *testing.T) {
 	}
 	if l, err := (&TelemetryConfig{}).listenAdmin(discard); l != nil || err != nil {
 		t.Errorf("off: %v, %v", l, err)
-	}
-}
-
-func TestTelemetryConfig_RejectsInvalidValues(t *testing.T) {
-	for _, c := range []struct {
-		c    TelemetryConfig
-		fine bool
-	}{
-		{TelemetryConfig{}, true},
-		{TelemetryConfig{OTLPEndpoint: "http://127.0.0.1:4317", TraceSampleRatio: 1}, true},
-		{TelemetryConfig{OTLPEndpoint: "127.0.0.1:4317"}, false},
-		{TelemetryConfig{TraceSampleRatio: 1.1}, false},
-		{TelemetryConfig{TraceSampleRatio: -1}, false},
-	} {
-		if err := c.c.validate(); (err == nil) != c.fine {
-			t.Errorf("%+v: %v", c.c, err)
-		}
 	}
 }

@@ -67,14 +67,17 @@ func TestLogSlow_CoversEveryAdapter(t *testing.T) {
 	worked := map[string]time.Duration{}
 	for lines := json.NewDecoder(&log); lines.More(); {
 		var line struct {
-			Msg, Method, Tenant, Caller string
-			Took, Worked                time.Duration
+			Msg, Method, Tenant, Caller, Permission string
+			Took, Worked                            time.Duration
 		}
 		if err := lines.Decode(&line); err != nil {
 			t.Fatal(err)
 		}
 		if line.Msg == "slow request" && line.Tenant == "default" && line.Caller == "127.0.0.1" && line.Took > 0 {
 			worked[line.Method] = line.Worked
+			if !strings.HasSuffix(line.Method, "/Read") && line.Permission != "doc#viewer" {
+				t.Errorf("got %+v, want the permission doc#viewer", line)
+			}
 		}
 	}
 	for _, method := range []string{"PermissionService/Check", "PermissionService/ListObjects", "StreamCheck/Check", "TupleService/Read"} {

@@ -48,6 +48,7 @@ func (c *call) authorize() (err error) {
 		s.unauthenticated.add(c.source().address, m.Name, DomainError(err))
 		return err
 	}
+	c.isAuthenticated = true
 	if m.isBridge { // the gRPC method behind this route checks scopes and the rate limit
 		return c.caller.Privileges.WithinLimits()
 	}

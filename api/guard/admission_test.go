@@ -65,12 +65,14 @@ func directCheck(t testing.TB, c Config) func() {
 
 // A check allocates its call, the function that receives its request, and two values for the encoded response.
 func TestAdmission_AllocatesLittleForChecks(t *testing.T) {
-	tracer, _ := recorded.New(0.000001)
+	tracer, _ := recorded.New(0)
 	for name, c := range map[string]struct {
 		config Config
 		limit  float64
 	}{
-		"measured":  {Config{Meter: &telemetry.Meter{}, Tracer: tracer}, 4},
+		"measured":  {Config{Meter: &telemetry.Meter{}}, 4},
+		"unsampled": {Config{Tracer: tracer}, 6}, // the SDK allocates a span and its context
+		"slow log":  {Config{SlowRequestThreshold: 1 << 60}, 5},
 		"with keys": {Config{Authenticator: Keys(findKey)}, 5}, // gRPC copies the header's values
 	} {
 		if n := allocations.PerRun(1000, c.limit, directCheck(t, c.config)); n > c.limit {

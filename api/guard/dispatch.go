@@ -56,27 +56,27 @@ func (c *call) dispatch(handler func(context.Context) error) (err error) {
 // endRPC ends a call to a gRPC method, and converts err to the status for the client.
 func (c *call) endRPC(ctx context.Context, err error) error {
 	if err == nil {
-		c.end(ctx, codes.OK, nil)
+		c.end(ctx, codes.OK, codes.OK, nil)
 		return nil
 	}
 	e := findDomainError(err)
 	_, isStatus := err.(interface{ GRPCStatus() *status.Status })
 	if st, ok := status.FromError(err); ok && e == nil {
 		// The error comes from gRPC itself.
-		c.end(ctx, st.Code(), nil)
+		c.end(ctx, st.Code(), st.Code(), nil)
 		return err
 	}
 	e = DomainError(err)
 	if c.protocol.isInner() {
 		c.http.retry.Store(int64(e.RetryDelay))
 	}
-	c.end(ctx, GRPCCode(e.Code()), e)
-	if isStatus {
-		// The handler has chosen the status itself.
-		return err
+	// The handler may have chosen the status itself.
+	if !isStatus {
+		LogInternal(c.server.Log, err, "method", c.method.Name)
+		err = c.statusOf(e)
 	}
-	LogInternal(c.server.Log, err, "method", c.method.Name)
-	return c.statusOf(e)
+	c.end(ctx, GRPCCode(e.Code()), status.Code(err), e)
+	return err
 }
 
 // statusOf converts err to the gRPC status that ends the call, in the error format of the method's API.
@@ -96,7 +96,7 @@ func (c *call) endHTTP(ctx context.Context, err error) {
 	if c.method.isBridge && (!x.isForwarded || err != nil) {
 		c.measured = c.method.meter.Begin()
 	}
-	defer func() { c.end(ctx, x.code(), x.err) }()
+	defer func() { c.end(ctx, x.code(), x.code(), x.err) }()
 	if err == nil {
 		return
 	}

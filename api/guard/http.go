@@ -43,7 +43,7 @@ type Handler struct {
 // PublicRoute is the rule for routes that anyone may read without credentials.
 var PublicRoute = Rule{Kind: KindCheck, Auth: AuthNone, OnEdge: true}
 
-// httpService is the service name under which HTTP requests appear in metrics and traces.
+// httpService is the service name under which HTTP requests appear in metrics.
 const httpService = "http"
 
 // A route is an http.Handler that serves one HTTP path under the guard's control. Handle, Transcode and
@@ -97,7 +97,7 @@ func (c *call) serveHTTP(ctx context.Context) error {
 	// the connection.
 	r := x.request.WithContext(ctx)
 	if wildcard := c.method.Tenant; wildcard != "" {
-		c.slow.SetTenant(r.PathValue(wildcard))
+		c.observation.setTenant(r.PathValue(wildcard))
 	}
 	format := x.route.prepare(r)
 	body, err := c.readBody(r, format)

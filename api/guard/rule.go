@@ -111,7 +111,7 @@ type Method struct {
 	// Name is "SERVICE/METHOD" for a gRPC method, and the pattern for a route.
 	Name string
 	// Route is the HTTP pattern at which a Gateway also serves this gRPC method. It is empty if no Gateway
-	// serves the method.
+	// serves the method. For a bridge to a single transcoded method, it is that method's path.
 	Route string
 	// IsRoute is true for an HTTP route.
 	IsRoute bool

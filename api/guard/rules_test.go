@@ -261,7 +261,9 @@ func TestRules_PanicsMetricsAndTraces(t *testing.T) {
 		}
 		method, name := "Do", "a.Service/Do"
 		if strings.HasSuffix(t.Name(), "/HTTP") {
-			method, name = "POST /do", "http/POST /do"
+			method, name = "POST /do", "POST /do"
+		} else if strings.HasSuffix(t.Name(), "/HTTP_to_gRPC") {
+			name = "POST /json/"
 		}
 		i := slices.IndexFunc(s.Meter.Stats(), func(m telemetry.MethodStats) bool { return m.Method == method })
 		if i < 0 || s.Meter.Stats()[i].Codes[codes.Internal] == 0 {

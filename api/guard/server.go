@@ -61,13 +61,11 @@ const (
 // listeners. Register, Handle, Transcode and Gateway must be called before Serve. The other methods are safe
 // for concurrent use.
 type Server struct {
-	// Config is the server's configuration with defaults filled in. API adapters use its Log, Meter and
-	// Tracer.
+	// Config is the server's configuration with defaults filled in. API adapters use its Log and Meter.
 	Config
 
-	// SlowLog logs slow requests. API adapters use it to time individual requests within a stream, which the
-	// guard cannot see. It is nil if Config.SlowRequestThreshold is 0.
-	SlowLog *SlowLog
+	// slowLog is nil if Config.SlowRequestThreshold is 0.
+	slowLog *slowLog
 
 	// methods holds all registered methods and routes, keyed by Method.Name.
 	methods map[string]*method
@@ -107,7 +105,7 @@ func New(c Config) *Server {
 		// With long headers, an anonymous connection can take about twice as much memory.
 		s.conns.maxAnonymous = max(s.conns.maxAnonymous/2, 2)
 	}
-	s.SlowLog = newSlowLog(c.Log, c.SlowRequestThreshold)
+	s.slowLog = newSlowLog(c.Log, c.SlowRequestThreshold)
 	s.port = newPort(c, s.conns, s.stopping)
 
 	// The gRPC server accepts all connections, and s.port hands the HTTP ones to the HTTP server.

@@ -2,6 +2,7 @@ package guard
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"log/slog"
 	"slices"
@@ -15,24 +16,28 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-func newTestSlowLog(limit time.Duration) (*SlowLog, *bytes.Buffer) {
+func newTestSlowLog(limit time.Duration) (*slowLog, *bytes.Buffer) {
 	var out bytes.Buffer
 	return newSlowLog(slog.New(slog.NewJSONHandler(&out, nil)), limit), &out
 }
 
+// observeOneSecond reports a request that took a second, and whose messages named the given tenants.
+func observeOneSecond(ctx context.Context, l *slowLog, code codes.Code, tenants ...string) {
+	_, o := (&Server{slowLog: l}).ObserveItem(ctx, "a.Service/Do", "")
+	for _, tenant := range tenants {
+		o.setTenant(tenant)
+	}
+	o.begun = o.begun.Add(-time.Second)
+	o.EndItem("a.Service/Do", code, "")
+}
+
 func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
 	l, out := newTestSlowLog(1)
-	c := l.Begin()
-	c.SetTenant("shop")
-	c.SetTenant("other")
-	c.begun = c.begun.Add(-time.Second)
 	byKey := &call{pool: &pool{}, caller: authz.Caller{Name: "shop", Credential: CredentialKey}, lazyDeadline: lazyDeadline{Context: t.Context()}}
-	c.End(byKey, "a.Service/Do", codes.NotFound)
-	ctx, c := audit.WithCall(t.Context()), l.Begin()
+	observeOneSecond(byKey, l, codes.NotFound, "shop", "other")
+	ctx := audit.WithCall(t.Context())
 	audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam"})
-	c.SetTenant("")
-	c.begun = c.begun.Add(-time.Second)
-	c.End(ctx, "a.Service/Do", codes.OK)
+	observeOneSecond(ctx, l, codes.OK, "")
 	if n := bytes.Count(out.Bytes(), []byte("\n")); n != 2 {
 		t.Errorf("got %d lines, want 2", n)
 	}
@@ -65,8 +70,7 @@ func TestMethod_FindsTheTenant(t *testing.T) {
 
 func TestSlowLog_OmitsFastRequests(t *testing.T) {
 	l, out := newTestSlowLog(time.Hour)
-	c := l.Begin()
-	c.End(t.Context(), "a.Service/Do", codes.OK)
+	observeOneSecond(t.Context(), l, codes.OK)
 	if out.Len() > 0 {
 		t.Error(out)
 	}

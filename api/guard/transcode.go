@@ -144,6 +144,7 @@ func (s *Server) transcodingRoutes(t Transcoding, pattern string, translator htt
 		named := *general
 		named.method = new(*general.method)
 		named.method.Name = m.Name
+		named.method.Route = m.path
 		named.method.maxStall = m.maxStall
 		if m.isQuery() {
 			named.method.Kind = KindCheck

@@ -4,9 +4,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/internal/telemetry"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -18,10 +16,6 @@ type base struct {
 	heartbeat time.Duration
 	// log receives the details of internal errors, which clients must not see.
 	log *slog.Logger
-	// tracer records spans. It is nil if tracing is off.
-	tracer *telemetry.Tracer
-	// slow logs the slow checks of StreamCheck. It is nil if the slow-request log is off.
-	slow *guard.SlowLog
 }
 
 // consistencyOf converts a request's consistency requirement. The default is authz.Any.

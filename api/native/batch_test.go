@@ -24,7 +24,7 @@ func (f *fixture) batchHandler(t testing.TB, method string, request proto.Messag
 	if err != nil {
 		t.Fatal(err)
 	}
-	server := newPermissionServer(base{service: authz.New(f.backend.Node, checker, authz.Options{Directory: f.backend.Directory})}, nil)
+	server := &permissionServer{base: base{service: authz.New(f.backend.Node, checker, authz.Options{Directory: f.backend.Directory})}}
 	data, err := codec.Codec{}.Marshal(request)
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package native
 import (
 	"math"
 
+	"github.com/pemba-authz/pemba/api/guard"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -12,18 +13,20 @@ import (
 type permissionServer struct {
 	pembav1.UnimplementedPermissionServiceServer
 	base
+	guard *guard.Server
 	// checks and batches record the metrics of the checks and batches that arrive through
 	// StreamCheck.
 	checks  *telemetry.Method
 	batches *telemetry.Method
 }
 
-func newPermissionServer(b base, meter *telemetry.Meter) *permissionServer {
+func newPermissionServer(b base, server *guard.Server) *permissionServer {
 	service := pembav1.PermissionService_ServiceDesc.ServiceName
 	return &permissionServer{
 		base:    b,
-		checks:  meter.Method(service, "StreamCheck/Check"),
-		batches: meter.Method(service, "StreamCheck/BatchCheck"),
+		guard:   server,
+		checks:  server.Meter.Method(service, "StreamCheck/Check"),
+		batches: server.Meter.Method(service, "StreamCheck/BatchCheck"),
 	}
 }
 

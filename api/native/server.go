@@ -20,14 +20,14 @@ const maxBareRequest = 256 << 10
 
 // Register adds the services of both APIs, their JSON endpoints and gRPC reflection to a server.
 func Register(server *guard.Server, c Config) {
-	b := base{service: c.Service, heartbeat: cmp.Or(c.Heartbeat, 5*time.Second), log: server.Log, tracer: server.Tracer, slow: server.SlowLog}
+	b := base{service: c.Service, heartbeat: cmp.Or(c.Heartbeat, 5*time.Second), log: server.Log}
 	cluster := &clusterServer{
 		base: b, node: c.Node, raft: c.Raft, version: c.Version, backupRecord: c.BackupRecord, problems: c.Problems,
 		backups: &work.Budget{Limit: 1},
 	}
 	nodeInfo := &nodeInfoServer{node: c.Node, raft: c.Raft, diagnose: c.Diagnose}
 	server.Register(
-		guard.Service{Desc: &pembav1.PermissionService_ServiceDesc, Impl: newPermissionServer(b, server.Meter), Rules: permissionRules, Status: statusOf},
+		guard.Service{Desc: &pembav1.PermissionService_ServiceDesc, Impl: newPermissionServer(b, server), Rules: permissionRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.TupleService_ServiceDesc, Impl: &tupleServer{base: b}, Rules: tupleRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.SchemaService_ServiceDesc, Impl: &schemaServer{base: b}, Rules: schemaRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.TenantService_ServiceDesc, Impl: &tenantServer{base: b}, Rules: tenantRules, Status: statusOf},

@@ -2,7 +2,6 @@ package native
 
 import (
 	"context"
-	"fmt"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -14,6 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 func newMeter() *telemetry.Meter { return &telemetry.Meter{} }
@@ -78,11 +78,7 @@ func inTrace(ctx context.Context) context.Context {
 
 func TestTracer_SpansOfAWriteAndOfChecks(t *testing.T) {
 	tracer, spans := recorded.New(0)
-	part := func(ctx context.Context, name string) (context.Context, func(error)) {
-		ctx, span := tracer.Part(ctx, name)
-		return ctx, func(error) { span.End() }
-	}
-	f, _ := serverWith(t, t.TempDir(), guard.Config{Tracer: tracer}, func(*Config) {}, authz.Options{StartSpan: part})
+	f, _ := serverWith(t, t.TempDir(), guard.Config{Tracer: tracer}, func(*Config) {}, authz.Options{StartSpan: telemetry.StartChild})
 	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 		t.Fatal(err)
 	}
@@ -97,30 +93,31 @@ func TestTracer_SpansOfAWriteAndOfChecks(t *testing.T) {
 	}
 	want := recorded.Tree{
 		"pemba.v1.TupleService/Write":      {"propose": {}},
-		"pemba.v1.PermissionService/Check": {"check": {"read index": {}}},
+		"pemba.v1.PermissionService/Check": {"read index": {}},
 	}
 	if diff := cmp.Diff(want, spans.Below("00f067aa0ba902b7")); diff != "" {
 		t.Error(diff)
 	}
-	if steps := spans.Attribute("check", "pemba.steps"); steps == "" || steps == "0" {
-		t.Errorf("the check's span says %q steps, want at least 1", steps)
-	}
-	if decision := spans.Attribute("check", "pemba.decision"); decision != "allowed" {
-		t.Errorf("the check's span says %q, want allowed", decision)
-	}
 }
 
-func TestTracer_RecordsTheReasonWithoutTheMessage(t *testing.T) {
+func TestTracer_EachCheckOnAStreamHasItsOwnTrace(t *testing.T) {
 	tracer, spans := recorded.New(1)
-	f, _ := serverWith(t, t.TempDir(), guard.Config{Tracer: tracer}, func(*Config) {}, authz.Options{})
-	_, _ = f.permissions.Check(deadline(t), checkRequest(t, "secret:a#view@user:ann"))
-	const name = "pemba.v1.PermissionService/Check"
-	if diff := cmp.Diff(recorded.Tree{name: {"check": {}}}, spans.Below(recorded.Root)); diff != "" {
-		t.Error(diff)
+	f, _ := serverWith(t, t.TempDir(), guard.Config{Tracer: tracer}, func(*Config) {}, authz.Options{Observer: guard.QueryObserver})
+	stream := harness.Must(f.permissions.StreamCheck(inTrace(deadline(t))))
+	const name = "pemba.v1.PermissionService/StreamCheck"
+	for _, permission := range []string{"view", "edit"} {
+		check := checkRequest(t, "doc:a#"+permission+"@user:ann")
+		harness.NoError(t, stream.Send(&pembav1.StreamCheckRequest{Request: &pembav1.StreamCheckRequest_Check{Check: check}}))
+		harness.Must(stream.Recv())
+		for key, want := range map[string]string{
+			"pemba.permission": "doc#" + permission, "pemba.error_reason": "SCHEMA_NOT_FOUND", "rpc.response.status_code": "FAILED_PRECONDITION",
+		} {
+			if got := spans.Attribute(name, key); got != want {
+				t.Errorf("%s: got %q, want %q", key, got, want)
+			}
+		}
 	}
-	if spans.Failure(name) != "SCHEMA_NOT_FOUND" || spans.Failure("check") != "SCHEMA_NOT_FOUND" ||
-		spans.Attribute(name, "rpc.grpc.status_code") != fmt.Sprint(int(codes.FailedPrecondition)) {
-		t.Errorf("got %q, %q, %q, want SCHEMA_NOT_FOUND and FailedPrecondition", spans.Failure(name), spans.Failure("check"),
-			spans.Attribute(name, "rpc.grpc.status_code"))
+	if diff := cmp.Diff(recorded.Tree{name: {}}, spans.Below(recorded.Root)); diff != "" {
+		t.Error(diff)
 	}
 }

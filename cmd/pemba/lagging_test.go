@@ -149,9 +149,9 @@ func serviceOn(t *testing.T, n *cluster.Node) (s *authz.Service, contacted chan 
 	checker := testnode.Checker(t, check.Options{})
 	contacted = make(chan struct{})
 	report := sync.OnceFunc(func() { close(contacted) })
-	return authz.New(n, checker, authz.Options{StartSpan: func(ctx context.Context, _ string) (context.Context, func(error)) {
+	return authz.New(n, checker, authz.Options{StartSpan: func(ctx context.Context, _ string) (context.Context, func()) {
 		report()
-		return ctx, func(error) {}
+		return ctx, func() {}
 	}}), contacted
 }
 

@@ -83,7 +83,6 @@ func TestStrict_RejectsIgnoredInput(t *testing.T) {
 	for line, want := range map[string]string{
 		"config check --backup-interval 1h":                                               "--backup-interval requires --backup-to",
 		"config check --backup-retention-count 0":                                         "--backup-retention-count requires --backup-to",
-		"config check --trace-sample-ratio 1":                                             "--trace-sample-ratio requires --otlp-endpoint",
 		"config check --allow-node-plaintext":                                             "--allow-node-plaintext requires --raft-addr",
 		"config check --raft-addr 127.0.0.1:1 --nonvoter":                                 "--nonvoter requires --join",
 		"config check --join a:1,,b:1":                                                    "the list has an empty item",

@@ -26,7 +26,7 @@ var plan = []row{
 	{"cmd/pemba/internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
 	{"cmd/pemba/internal/lsp", 9, []string{"graph/validationfile", "schema"}},
 	{"cmd/pemba/internal/dbcheck", 9, []string{"pglog", "store", "internal/pgconnect"}},
-	{"cmd/pemba/internal/forwardauth", 9, []string{"client", "iam/oidc", "tuple"}},
+	{"cmd/pemba/internal/forwardauth", 9, []string{"client", "iam/oidc", "internal/telemetry", "tuple"}},
 	{"cmd/pemba/internal/datacmd", 9, []string{everything, "cmd/pemba/internal/cli", "cmd/pemba/internal/migrate"}},
 	{"cmd/pemba/internal/synccmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd/pemba/internal/querycmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
@@ -70,7 +70,7 @@ var plan = []row{
 		"internal/system/pace", "internal/system/stripe", "internal/system/throttle", "internal/work",
 	}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
-	{"pglog", 3, []string{"commitlog", "store", "tuple", "audit", "internal/pgconnect", "internal/system", "internal/work"}},
+	{"pglog", 3, []string{"commitlog", "store", "tuple", "audit", "internal/pgconnect", "internal/system", "internal/telemetry", "internal/work"}},
 	{"cluster/member", 3, []string{"commitlog", "store"}},
 	{"cluster", 3, []string{"commitlog", "store", "tuple", "audit", "internal/system", "internal/work"}},
 	{"graph/validationfile", 3, []string{"graph", "schema", "store", "tuple", "internal/system"}},
@@ -173,6 +173,10 @@ var libraryRules = []libraryRule{
 	{"google.golang.org/protobuf", wire},
 	{"google.golang.org/genproto", wire},
 	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // encodes checks faster than the protobuf library
+	// An embedded server takes a TracerProvider.
+	{"go.opentelemetry.io/otel/trace", []string{"internal/telemetry", "server"}},
+	// OpenTelemetry's SDK logs through this interface, and its default logger prints secrets.
+	{"github.com/go-logr/logr", []string{"internal/telemetry/otlp"}},
 	{"go.opentelemetry.io/otel", []string{"internal/telemetry"}},
 	{"github.com/prometheus/client_golang", []string{"server", "cmd/pemba/internal/synccmd", "cmd/pemba/internal/forwardauth"}},
 	{"github.com/prometheus/common", []string{"server"}},               // writes metrics as text
