@@ -330,6 +330,21 @@ func TestAuthorizer_PropagatesTraces(t *testing.T) {
 	if !sent.Contains("traceparent:["+parent+"]") || sent.Contains("secret") {
 		t.Errorf("got the metadata %s, want the trace and no other header of the client", sent.String())
 	}
+	for _, unsampled := range []string{strings.TrimSuffix(parent, "1") + "2", "malformed-01"} {
+		f.want(200, "user:ben", "/documents/plan", "X-User: ben", "Traceparent: "+unsampled, "Tracestate: a=dropped", "Baggage: a=dropped", "X-Request-Id: r7")
+		if !sent.Contains("x-request-id:[r7]") || sent.Contains(unsampled) || sent.Contains("dropped") {
+			t.Errorf("got the metadata %s, want the request ID without the trace %s", sent.String(), unsampled)
+		}
+	}
+}
+
+func TestAuthorizer_MeasuresLatency(t *testing.T) {
+	f := newFixture(t, preamble+documentRoutes)
+	f.want(200, "user:ben", "/documents/plan", "X-User: ben")
+	const want = `pemba_forward_auth_request_duration_seconds_count{route="GET /documents/{id}"} 1`
+	if got := f.admin("/metrics"); !strings.Contains(got, want) {
+		t.Errorf("got the metrics\n%s\nwant %s", got, want)
+	}
 }
 
 func TestServe_FailsIfTheSchemaLacksAName(t *testing.T) {
