@@ -155,6 +155,7 @@ trustedProxies: []
 
 # Additional arguments for "pemba serve", such as --history-retention=2h.
 extraArgs: []
+# Additional environment variables, such as OTEL_EXPORTER_OTLP_ENDPOINT, which turns on tracing.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
