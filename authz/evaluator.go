@@ -163,13 +163,15 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 	if r.ContextualEach == nil && len(r.Contextual) > 0 {
 		shared = ev.graph.ShareContextual(ctx, ev.view, buffer.put(0, ev, &qs[0], r.Contextual))
 	}
+	batch := ev.service.checker.OpenBatch(ctx, ev.graph, ev.view)
+	defer batch.Close()
 	for first := 0; len(qs) > 0; {
-		n := r.chunkAt(first)
+		n := min(len(qs), checkBatchSize)
 		buffer.subjects = buffer.subjects[:0]
 		for i := range n {
 			buffer.put(i, ev, &qs[i], r.contextualOf(first+i)).Shared = shared
 		}
-		ev.service.checker.Batch(ctx, ev.graph, ev.view, buffer.queries[:n], buffer.results[:n])
+		batch.Check(buffer.queries[:n], buffer.results[:n])
 		for i := range n {
 			out[i] = BatchItemResult{Result: buffer.results[i].Result}
 			if buffer.results[i].Err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/work"
 	"github.com/pemba-authz/pemba/proto/apierr"
@@ -50,6 +51,20 @@ func (t *task) Pause(ctx context.Context) error { return t.join(ctx).Pause(ctx) 
 
 // Acquire implements graph.Scheduler. See work.Task.Acquire.
 func (t *task) Acquire(ctx context.Context) error { return t.join(ctx).Acquire(ctx) }
+
+var _ check.Waiter = (*task)(nil)
+
+// MayWait implements check.Waiter.
+func (t *task) MayWait(ctx context.Context) bool { return !t.join(ctx).IsCheapOnly(ctx) }
+
+// Wait implements check.Waiter.
+func (t *task) Wait(ctx context.Context, done <-chan struct{}) {
+	defer t.join(ctx).Suspend().Resume(ctx)
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
 
 // Lease implements graph.Lender.
 func (t *task) Lease(ctx context.Context) graph.Lease {

@@ -90,6 +90,11 @@ func (w *walk) pause() error {
 	if w.scheduler == nil {
 		return w.ctx.Err()
 	}
+	if cache := w.subchecks.cache; cache != nil && w.work() > w.g.thresholds.ExpensiveWalk {
+		if err := cache.Coalesce(); err != nil {
+			return err
+		}
+	}
 	if err := w.leaseMemory(); err != nil {
 		return err
 	}

@@ -108,7 +108,12 @@ func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, 
 	}
 	if w.scheduler != nil {
 		begun := time.Now()
-		w.err = w.scheduler.Acquire(w.ctx)
+		if cache := w.subchecks.cache; cache != nil {
+			w.err = cache.Coalesce()
+		}
+		if w.err == nil {
+			w.err = w.scheduler.Acquire(w.ctx)
+		}
 		// Time spent waiting does not count as time spent on caveats.
 		w.caveats.time -= time.Since(begun)
 		if w.err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/graph/threshold"
 	"github.com/pemba-authz/pemba/internal/system/pace"
@@ -62,6 +63,7 @@ func (g *Graph) Recompile(symbols *store.Symbols) (*Graph, error) {
 		return c.compile()
 	}
 	c.g.tables = g.tables
+	c.g.wasExpensive = make([]atomic.Bool, len(g.programs))
 	c.g.compiledBytes = g.compiledBytes
 	return c.g, nil
 }
@@ -117,7 +119,8 @@ func (c *compiler) compile() (*Graph, error) {
 	c.pacer.Pause()
 	c.g.findFamilies(c.pacer, users)
 	c.g.findSearches(c.pacer, users)
-	c.g.compiledBytes += c.g.tables.bytes() + c.g.syms.Bytes()
+	c.g.wasExpensive = make([]atomic.Bool, len(c.g.programs))
+	c.g.compiledBytes += c.g.tables.bytes() + c.g.syms.Bytes() + bytesOf(c.g.wasExpensive)
 	return c.g, nil
 }
 

@@ -45,8 +45,8 @@ type rootSearch struct {
 // beginRootSearch prepares the search for a program on an object. It does no work yet.
 func (w *walk) beginRootSearch(program int32, object store.ObjectID) {
 	r := &w.narrowing.root
-	// Do not use the root search if the memo is shared. The search can stop the walk midway, which would
-	// leave the memo unusable.
+	// Do not use the root search in a list or a session. The search can stop the walk midway, which discards
+	// the memo that they rely on.
 	r.isActive = !w.reusesMemo
 	r.program, r.object, r.paid = program, object, w.g.thresholds.ExpensiveWalk
 	if w.shortcut.mode == SearchRandomly {

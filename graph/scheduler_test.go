@@ -77,7 +77,11 @@ definition doc {
 				t.Fatal(err)
 			}
 			results, errs := make([]Result, 2), make([]error, 2)
-			w.graph.CheckAll(t.Context(), w.view(), []*Resolved{&r, &r}, results, errs)
+			var b Batch
+			defer b.Reset()
+			for i := range results {
+				errs[i] = b.Check(t.Context(), w.graph, new(w.view()), &r, nil, &results[i])
+			}
 			return results[0].Reads + results[1].Reads, errors.Join(errs...)
 		},
 		"list objects":              objects("view"),

@@ -112,8 +112,7 @@ const (
 func (g *Graph) SetSearchMode(m SearchMode) { g.searchMode.Store(int32(m)) }
 
 // canUseSearch reports whether this query may use the union search. That search supports neither contextual
-// tuples nor usersets as subjects. It also does not fill the memo, so it is not used if several decisions
-// share the memo.
+// tuples nor usersets as subjects. It also does not fill the memo, so lists and sessions do not use it.
 func (w *walk) canUseSearch() bool {
 	return w.contextual == nil && !w.usersets && !w.reusesMemo && !w.shortcut.isOff &&
 		w.shortcut.mode != SearchNever && (w.shortcut.mode != SearchRandomly || rand.Uint32()&1 == 0)

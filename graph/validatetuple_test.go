@@ -146,8 +146,9 @@ func TestDepends_FollowsTheKindsOfSubject(t *testing.T) {
 				t.Fatal(err)
 			}
 			var got []string
-			for _, id := range w.graph.Depends(&r) {
-				s := y.Shape(id)
+			found := w.graph.dependencies(r.Program, r.Subjects())
+			for _, d := range found.shapes {
+				s := y.Shape(d.id)
 				text := y.Name(s.Type) + "#" + y.Name(s.Relation) + "@" + y.Name(s.SubjectType)
 				if s.SubjectRelation != 0 {
 					text += "#" + y.Name(s.SubjectRelation)
@@ -155,8 +156,8 @@ func TestDepends_FollowsTheKindsOfSubject(t *testing.T) {
 				got = append(got, text)
 			}
 			slices.Sort(got)
-			if diff := cmp.Diff(tc.want, got); diff != "" || w.graph.UsesContext(&r) != tc.caveats {
-				t.Errorf("%s: uses context %v, %s", tc.query, w.graph.UsesContext(&r), diff)
+			if diff := cmp.Diff(tc.want, got); diff != "" || (len(found.params) > 0) != tc.caveats {
+				t.Errorf("%s: got the parameters %q, %s", tc.query, found.params, diff)
 			}
 		}
 	}

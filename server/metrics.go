@@ -334,13 +334,15 @@ func (w metricWriter) store(s store.Stats) {
 }
 
 func (w metricWriter) cache(s check.Stats) {
-	const lookupsHelp = "Cache lookups, by result."
+	const lookupsHelp = "Cache lookups for expensive checks and subchecks, by result. Cheap checks bypass the cache."
 	w.counter("pemba_cache_lookups_total", lookupsHelp, s.Hits, "result", "hit")
 	w.counter("pemba_cache_lookups_total", lookupsHelp, s.Misses, "result", "miss")
 	w.counter("pemba_cache_lookups_total", lookupsHelp, s.Stale, "result", "stale")
+	w.counter("pemba_cache_coalesced_checks_total", "Checks that waited for an equal check in progress, and used its result.", s.Coalesced)
+	w.counter("pemba_cache_saved_work_total", "Estimated evaluation steps and reads that cache hits and coalescing have saved.", s.Saved)
 	w.counter("pemba_cache_inserts_total", "Results added to the cache.", s.Sets)
 	w.counter("pemba_cache_dropped_inserts_total", "Results that the cache dropped because it was busy.", s.Rejected)
-	w.counter("pemba_evaluations_total", "Queries evaluated without the cache.", s.Walks)
+	w.counter("pemba_evaluations_total", "Checks evaluated by a graph walk, which may use cached subchecks.", s.Walks)
 	w.counter("pemba_evaluation_steps_total", "Steps taken to evaluate checks.", s.Steps)
 	w.counter("pemba_evaluation_reads_total", "Tuple reads made to evaluate checks.", s.Reads)
 }

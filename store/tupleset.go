@@ -48,7 +48,7 @@ type bigTupleSet struct {
 	// n is the number of postings. The writer raises it only after it has stored the new posting and
 	// its chunk.
 	n atomic.Uint32
-	// counters is the reference of the tuple set's counters. Only the writer accesses it.
+	// counters is the reference of the tuple set's counters. It is set before readers can find the tuple set.
 	counters uint32
 }
 

@@ -8,10 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/oracle"
 	"github.com/pemba-authz/pemba/schema"
-	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/oracletest"
 	"github.com/pemba-authz/pemba/test/random"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 // checkAt runs a check at revision rev, and returns the complete result.
@@ -126,8 +124,8 @@ func TestOracle_LimitsOnlyFail(t *testing.T) {
 	}
 }
 
-// A cached result stays valid as long as no shape in Depends has changed.
-func TestOracle_ChangedResultDependsOnAChangedShape(t *testing.T) {
+// A cached result stays valid as long as IsUnchanged says so.
+func TestOracle_IsUnchangedNoticesEveryChangedResult(t *testing.T) {
 	changed := 0
 	oracletest.ForEachSeed(t, 125, func(seed uint64) {
 		w := newWorld(t, seed, random.Everything)
@@ -145,47 +143,23 @@ func TestOracle_ChangedResultDependsOnAChangedShape(t *testing.T) {
 func (w *world) compareChange(as []oracletest.RecordedCheck) int {
 	changed, before := 0, uint64(len(w.Entries))
 	rev := w.Write(1)
-	touched := w.changedShapes(before, rev)
 	for _, a := range as {
+		a.Query.Contextual = nil
 		old := oracletest.Check(w.T, w.Graph, w.Store, before, a.Query)
 		now := oracletest.Check(w.T, w.Graph, w.Store, rev, a.Query)
 		if old.Value == now.Value {
 			continue
 		}
 		changed++
-		if !w.dependsOn(rev, &a.Query, touched) {
+		if w.isUnchanged(rev, before, &a.Query) || w.isUnchanged(before, rev, &a.Query) {
 			c := testCase{w.Schema, w.Tuples[rev], a.Query}
-			w.T.Fatalf("seed %d: got %v after a change that Depends does not list, want %v as before\n%s", w.Seed, now, old, c.scenario("?"))
+			w.T.Fatalf("seed %d: got %v after a change that IsUnchanged missed, want %v as before\n%s", w.Seed, now, old, c.scenario("?"))
 		}
 	}
 	return changed
 }
 
-// changedShapes returns the shapes of all differences between two revisions.
-func (w *world) changedShapes(a, b uint64) map[store.ShapeID]bool {
-	count := map[tuple.Tuple]int{}
-	for _, t := range w.Tuples[a] {
-		count[t]++
-	}
-	for _, t := range w.Tuples[b] {
-		count[t]--
-	}
-	y, out := w.Store.Symbols(), map[store.ShapeID]bool{}
-	for t, n := range count {
-		if n == 0 {
-			continue
-		}
-		sh := store.Shape{Type: y.Lookup(t.Object.Type), Relation: y.Lookup(t.Relation),
-			SubjectType: y.Lookup(t.Subject.Type), SubjectRelation: y.Lookup(t.Subject.Relation)}
-		if t.Subject.IsWildcard() {
-			sh.SubjectRelation = store.SymWildcard
-		}
-		out[y.LookupShape(sh)] = true
-	}
-	return out
-}
-
-func (w *world) dependsOn(rev uint64, q *graph.Query, shapes map[store.ShapeID]bool) bool {
+func (w *world) isUnchanged(rev, other uint64, q *graph.Query) bool {
 	v, err := w.Store.View(oracletest.Tenant, rev)
 	if err != nil {
 		w.T.Fatal(err)
@@ -194,10 +168,6 @@ func (w *world) dependsOn(rev uint64, q *graph.Query, shapes map[store.ShapeID]b
 	if err != nil {
 		w.T.Fatal(err)
 	}
-	for _, id := range w.Graph.Depends(&r) {
-		if shapes[id] {
-			return true
-		}
-	}
-	return false
+	ok, _ := w.Graph.IsUnchanged(&v, other, graph.Subcheck{Program: r.Program, Object: r.Object}, r.Subjects(), 1<<20)
+	return ok
 }

@@ -79,32 +79,27 @@ func compareAll(w *world, count *tally) {
 	}
 }
 
-// compareTogether checks that queries in a batch have the same results and costs
-// as single queries.
+// compareTogether checks that queries in a batch have the same results as single queries.
 func (w *world) compareTogether(rev uint64, qs []graph.Query) {
 	v, err := w.Store.View(oracletest.Tenant, rev)
 	if err != nil {
 		w.T.Fatal(err)
 	}
-	w.Graph.SetSearchMode(graph.SearchAlways) // so that repeated queries have equal costs
+	w.Graph.SetSearchMode(graph.SearchAlways) // so that repeated queries take the same course
 	defer w.Graph.SetSearchMode(w.SearchMode())
 	resolved, errs := make([]graph.Resolved, len(qs)), make([]error, len(qs))
 	w.Graph.ResolveAll(context.Background(), v, qs, resolved, errs)
-	rs := make([]*graph.Resolved, len(qs))
-	for i := range rs {
-		if errs[i] == nil && w.Rand.IntN(8) > 0 {
-			rs[i] = &resolved[i]
-		}
-	}
-	results, failed := make([]graph.Result, len(qs)), make([]error, len(qs))
-	w.Graph.CheckAll(context.Background(), v, rs, results, failed)
+	var b graph.Batch
+	defer b.Reset()
 	for i := range qs {
-		want, wantErr := graph.Result{}, error(nil)
-		if rs[i] != nil {
-			want, wantErr = w.Graph.Check(context.Background(), v, &qs[i])
+		if errs[i] != nil || w.Rand.IntN(8) == 0 {
+			continue
 		}
-		if !reflect.DeepEqual(results[i], want) || fmt.Sprint(failed[i]) != fmt.Sprint(wantErr) {
-			w.T.Fatalf("seed %d, revision %d: %+v: %+v %v together, %+v %v alone", w.Seed, rev, qs[i], results[i], failed[i], want, wantErr)
+		var got graph.Result
+		err := b.Check(context.Background(), w.Graph, &v, &resolved[i], nil, &got)
+		want, wantErr := w.Graph.Check(context.Background(), v, &qs[i])
+		if got.Decision != want.Decision || !reflect.DeepEqual(got.Missing, want.Missing) || fmt.Sprint(err) != fmt.Sprint(wantErr) {
+			w.T.Fatalf("seed %d, revision %d: %+v: %+v %v together, %+v %v alone", w.Seed, rev, qs[i], got, err, want, wantErr)
 		}
 	}
 }

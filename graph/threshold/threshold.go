@@ -77,7 +77,7 @@ type Tuning struct {
 	// operand of each intersection to follow.
 	FirstChoice int
 	// ExpensiveWalk is the number of reads after which a check is considered expensive. It then also starts a
-	// reverse search for the checked permission itself.
+	// reverse search for the checked permission itself, or waits for an equal check that is in progress.
 	ExpensiveWalk int
 	// MinSpeculativeReads is the minimum read budget of a speculative walk.
 	MinSpeculativeReads int

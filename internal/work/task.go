@@ -358,17 +358,18 @@ func (t *Task) pause(ctx context.Context, allowance time.Duration, rule cheapOnl
 	switch {
 	case !t.hasLongSlot() && ran < allowance:
 		return nil
-	case rule == rejectCheapOnly && t.wantsCheapOnly(ctx):
+	case rule == rejectCheapOnly && t.IsCheapOnly(ctx):
 		return ErrExpensive
 	case t.hasLongSlot() && now < t.sliceEnd:
 		return nil
-	case rule == delayCheapOnly && ran < timeSlice && t.wantsCheapOnly(ctx):
+	case rule == delayCheapOnly && ran < timeSlice && t.IsCheapOnly(ctx):
 		return nil
 	}
 	return t.awaitLongSlot(ctx, now)
 }
 
-func (t *Task) wantsCheapOnly(ctx context.Context) bool {
+// IsCheapOnly reports whether the request should fail instead of doing expensive work. t must not be nil.
+func (t *Task) IsCheapOnly(ctx context.Context) bool {
 	return t.config.IsCheapOnly != nil && t.config.IsCheapOnly(ctx)
 }
 

@@ -1,0 +1,145 @@
+package check
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// newShelves returns a world in which the checks of pages share the expensive subcheck shelf#export.
+func newShelves(t *testing.T, o Options) *world {
+	w := newWorld(t, o)
+	w.graph = w.compile(`
+use expiration
+caveat over(age int) { age > 18 }
+caveat early(hour int) { hour < 12 }
+caveat positive(x double) { 1.0 / x > 0.0 }
+definition user {}
+definition book {
+	relation reader: user | user with expiration | user with over | user with positive
+	relation sequel: book
+	permission read = reader + sequel->read
+}
+definition shelf {
+	relation book: book
+	permission export = book.all(reader)
+	permission browse = book.all(read)
+}
+definition page {
+	relation shelf: shelf
+	relation banned: user | user with early
+	relation adult: user with over
+	permission view = shelf->export - banned
+	permission buy = adult & shelf->export
+}`)
+	return w
+}
+
+// many writes each of the formats with the numbers from 0 to n-1.
+func (w *world) many(n int, formats ...string) {
+	var texts []string
+	for i := range n {
+		for _, format := range formats {
+			texts = append(texts, fmt.Sprintf(format, i))
+		}
+	}
+	for part := range slices.Chunk(texts, 1000) {
+		w.change(store.OpTouch, part...)
+	}
+}
+
+func (w *world) check(q *graph.Query) graph.Result {
+	w.t.Helper()
+	a, err := w.checker.Check(context.Background(), w.graph, w.view(0), q)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.checker.Wait()
+	return a
+}
+
+func (w *world) batch(g *graph.Graph, v store.View, qs ...graph.Query) []BatchItemResult {
+	b := w.checker.OpenBatch(context.Background(), g, v)
+	defer b.Close()
+	out := make([]BatchItemResult, len(qs))
+	b.Check(qs, out)
+	return out
+}
+
+// page returns a check for ann on page i.
+func (w *world) page(i int, permission string, context map[string]any) *graph.Query {
+	q := w.query(fmt.Sprintf("page:p%d#%s@user:ann", i, permission))
+	q.Context = context
+	return q
+}
+
+func TestSubcheck_IsSharedBetweenObjects(t *testing.T) {
+	w := newShelves(t, Options{})
+	w.many(200, "shelf:a#book@book:b%d", "book:b%d#reader@user:ann[over]", "page:p%d#shelf@shelf:a")
+	w.change(store.OpTouch, "book:b0#reader@user:ann[expiration:2030-01-01T13:00:00Z]")
+	// The age alternates. The hour never repeats, but the subcheck cannot reach its caveat.
+	for i := range 20 {
+		w.change(store.OpTouch, fmt.Sprintf("book:b%d#reader@user:bob", i))
+		a := w.check(w.page(i, "view", map[string]any{"age": float64(20 + i%2), "hour": float64(i)}))
+		if a.Decision != graph.Allowed || a.Until != noon+int64(time.Hour) || i >= 5 && a.Reads > 10 {
+			t.Errorf("page %d: got %+v, want allowed for an hour, and from page 5 on with at most 10 reads", i, a)
+		}
+	}
+	w.expect(w.page(20, "view", map[string]any{"age": 10.0}), 0, graph.Denied, false)
+	w.expect(w.page(21, "view", map[string]any{"x": 20.0}), 0, graph.Conditional, false)
+	w.change(store.OpDelete, "book:b7#reader@user:ann")
+	w.expect(w.page(22, "view", map[string]any{"age": 20.0}), 0, graph.Denied, false)
+}
+
+// The walk evaluates the caveat for "adult", and only reuses its result in the subcheck.
+func TestSubcheck_DependsOnMemoizedCaveats(t *testing.T) {
+	w := newShelves(t, Options{Eager: true})
+	w.many(3, "shelf:a#book@book:b%d", "book:b%d#reader@user:ann[over]", "page:p%d#shelf@shelf:a", "page:p%d#adult@user:ann[over]")
+	w.check(w.query("page:p0#view@user:bob"))
+	for i := range 3 {
+		w.check(w.page(i, "buy", map[string]any{"age": 20.0}))
+	}
+	w.expect(w.page(0, "view", map[string]any{"age": 20.0}), 0, graph.Allowed, true)
+	w.expect(w.page(0, "view", map[string]any{"age": 10.0}), 0, graph.Denied, false)
+}
+
+func TestBatch_SharesItsWalk(t *testing.T) {
+	w := newShelves(t, Options{MaxCost: -1})
+	w.many(200, "shelf:a#book@book:b%d", "book:b%d#reader@user:ann[positive]", "page:p%d#shelf@shelf:a")
+	var qs []graph.Query
+	for i := range 100 {
+		qs = append(qs, *w.page(i, "view", map[string]any{"x": 0.0, "unused": []any{map[string]any{"a": nil}}}))
+	}
+	qs[99].Context["x"] = math.Copysign(0, -1)
+	results := w.batch(w.graph, w.view(0), qs...)
+	for i, got := range results[:99] {
+		if got.Result.Decision != graph.Allowed || i > 0 && got.Result.Reads > 10 {
+			t.Errorf("page %d: got %+v, want allowed with at most 10 reads", i, got)
+		}
+	}
+	if got := results[99]; got.Err != nil || got.Result.Decision != graph.Denied {
+		t.Errorf("another context: got %+v, want denied", got)
+	}
+}
+
+// Each check fits into the memory that needs no lease, but two together do not.
+func TestBatch_RepeatsACheckThatLacksMemory(t *testing.T) {
+	w := newShelves(t, Options{MaxCost: -1})
+	var qs []graph.Query
+	for i := range 4 {
+		w.many(450, fmt.Sprintf("shelf:s%d#book@book:b%[1]d-%%d", i), fmt.Sprintf("book:b%d-%%d#reader@user:ann", i))
+		qs = append(qs, *w.query(fmt.Sprintf("shelf:s%d#browse@user:ann", i)))
+		qs[i].Scheduler = &scheduler{maxBytes: 1}
+	}
+	for i, got := range w.batch(w.graph, w.view(0), qs...) {
+		if got.Result.Decision != graph.Allowed {
+			t.Errorf("shelf %d: got %+v, want allowed", i, got)
+		}
+	}
+}

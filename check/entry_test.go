@@ -1,0 +1,133 @@
+package check
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
+)
+
+func TestEntry_OnlyRelevantWritesInvalidate(t *testing.T) {
+	const text = `
+use expiration
+caveat over(age int) { age > 18 }
+definition user { relation deputy: user }
+definition robot {}
+definition group { relation member: user | user with expiration | group#member }
+definition folder { relation viewer: group#member }
+definition doc {
+	relation folder: folder | folder with expiration | folder with over
+	relation source: group | robot
+	relation owner: user
+	relation banned: user | user:*
+	relation other: user
+	permission view = (owner->deputy + folder->viewer + source.all(member)) - (banned + owner)
+}`
+	// Each case lists writes, where "-" marks a deletion, and says whether the cached result survives them.
+	for writes, isHit := range map[string]bool{
+		"doc:a#other@user:ann":                                true,
+		"doc:b#folder@folder:f":                               true,
+		"doc:b#banned@user:ann":                               true,
+		"-doc:b#banned@user:*":                                true,
+		"doc:a#banned@user:bob":                               true,
+		"group:ops#member@user:ann group:eng#member@user:bob": true,
+		"group:ops#member@group:eng#member":                   true,
+
+		"doc:a#banned@user:ann":                                       false,
+		"doc:a#banned@user:cid":                                       false,
+		"doc:a#banned@user:*":                                         false,
+		"doc:a#owner@user:bob":                                        false,
+		"doc:a#source@robot:r":                                        false,
+		"-doc:a#folder@folder:f":                                      false,
+		"-folder:f#viewer@group:eng#member":                           false,
+		"-group:core#member@user:ann":                                 false,
+		"group:core#member@group:ops#member":                          false,
+		"folder:expired#viewer@group:ops#member":                      false,
+		"folder:caveated#viewer@group:ops#member":                     false,
+		"group:core#member@user:ann[expiration:2020-01-01T00:00:00Z]": false,
+	} {
+		// The store keeps counters only for tuple sets of at least 8 versions.
+		for _, padding := range []int{0, 10} {
+			t.Run(fmt.Sprint(writes, "/", padding), func(t *testing.T) {
+				w := newWorld(t, Options{Eager: true, MaxCost: 1 << 20})
+				w.graph = w.compile(text)
+				w.change(store.OpTouch, "doc:a#folder@folder:f", "folder:f#viewer@group:eng#member", "group:eng#member@group:core#member",
+					"group:core#member@user:ann", "doc:b#banned@user:*", "doc:b#other@user:cid",
+					"doc:a#folder@folder:expired[expiration:2020-01-01T00:00:00Z]", `doc:a#folder@folder:caveated[over:{"age":1}]`)
+				w.many(padding, "doc:a#folder@folder:f%d", "folder:f#viewer@group:g%d#member", "group:h%d#member@user:ann")
+				q := w.query("doc:a#view@user:ann")
+				q.Subjects = append(q.Subjects, w.query("doc:a#view@user:cid").Subjects...)
+				w.expect(q, 0, graph.Allowed, false)
+				for write := range strings.FieldsSeq(writes) {
+					if deleted, ok := strings.CutPrefix(write, "-"); ok {
+						w.change(store.OpDelete, deleted)
+					} else {
+						w.change(store.OpTouch, write)
+					}
+				}
+				w.expect(q, 0, harness.Must(w.graph.Check(t.Context(), w.view(0), q)).Decision, isHit)
+			})
+		}
+	}
+}
+
+func TestEntry_IsStaleInDoubt(t *testing.T) {
+	for _, books := range []int{minBudget, maxBudget + 1} {
+		for _, isTrimmed := range []bool{false, true} {
+			w := newShelves(t, Options{Eager: true, MaxCost: 1 << 20})
+			w.many(books, "shelf:a#book@book:b%d", "book:b%d#reader@user:ann")
+			q := w.query("shelf:a#export@user:ann")
+			w.expect(q, 0, graph.Allowed, false)
+			w.change(store.OpDelete, "book:b0#reader@user:ann")
+			if isTrimmed {
+				w.change(store.OpTouch, "book:x#reader@user:bob")
+				w.change(store.OpTouch, "book:y#reader@user:bob")
+				w.apply(store.Command{Kind: store.KindHorizon, Horizon: w.rev})
+			}
+			w.expect(q, 0, graph.Denied, false)
+		}
+	}
+}
+
+// The test plants a wrong result under the hash of a check, with a key that differs in one field.
+func TestEntry_HashCollisionIsAMiss(t *testing.T) {
+	for field, change := range map[string]func(*key){
+		"none":       func(*key) {},
+		"graph":      func(k *key) { k.graph++ },
+		"generation": func(k *key) { k.generation++ },
+		"program":    func(k *key) { k.Program++ },
+		"object":     func(k *key) { k.Object++ },
+		"depth":      func(k *key) { k.Depth++ },
+		"subjects":   func(k *key) { k.subjects[0].ID++ },
+		"limits":     func(k *key) { k.limits.Reads++ },
+		"context":    func(k *key) { k.context[31]++ },
+	} {
+		t.Run(field, func(t *testing.T) {
+			w := newWorld(t, Options{Eager: true, MaxCost: 1 << 20})
+			w.change(store.OpTouch, "doc:a#banned@user:ann")
+			q := w.query("doc:a#see@user:ann")
+			b := w.checker.OpenBatch(t.Context(), w.graph, w.view(0))
+			defer b.Close()
+			b.Check([]graph.Query{*q}, make([]BatchItemResult, 1))
+			w.checker.Wait()
+			k, _ := b.keyOf(b.wholeCheck())
+			change(&k)
+			w.checker.put(newEntry(&k, w.rev, &graph.Result{Decision: graph.Allowed, Until: noon + 1}, 0))
+			if field == "none" {
+				w.expect(q, 0, graph.Allowed, true)
+				return
+			}
+			w.expect(q, 0, graph.Denied, false)
+
+			w.checker.flights[k.hash] = []*flight{{key: k, revision: w.rev}}
+			b.query = new(harness.Must(w.graph.Resolve(t.Context(), w.view(0), q)))
+			b.waiter = &scheduler{}
+			if err := b.Coalesce(); err != nil {
+				t.Errorf("got %v, want no wait for the flight of another check", err)
+			}
+		})
+	}
+}
