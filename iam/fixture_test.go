@@ -16,7 +16,8 @@ import (
 // way to create many resources and subjects.
 type fixture struct {
 	*Service
-	t testing.TB
+	t       testing.TB
+	checker *check.Checker
 
 	updates []authz.Update
 	records []authz.RecordUpdate
@@ -24,17 +25,17 @@ type fixture struct {
 
 func newFixture(t testing.TB, strict bool) *fixture {
 	t.Helper()
-	return newFixtureWith(t, strict, authz.Options{})
+	return newFixtureWith(t, strict, authz.Options{}, check.Options{})
 }
 
-func newFixtureWith(t testing.TB, strict bool, options authz.Options) *fixture {
+func newFixtureWith(t testing.TB, strict bool, options authz.Options, cache check.Options) *fixture {
 	t.Helper()
 	quiet := slog.New(slog.NewTextHandler(io.Discard, nil))
 	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), MinFreeDisk: -1, Logger: quiet})
 	if err != nil {
 		t.Fatal(err)
 	}
-	checker, err := check.New(check.Options{})
+	checker, err := check.New(cache)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,7 +49,7 @@ func newFixtureWith(t testing.TB, strict bool, options authz.Options) *fixture {
 		}
 	})
 	s := New(Config{Service: authz.New(node, checker, options), Master: credential.NewMasterKey(), Strict: strict, Log: quiet})
-	p := &fixture{Service: s, t: t}
+	p := &fixture{Service: s, t: t, checker: checker}
 	if err := s.tenant.Create(t.Context(), authz.Caller{Name: "test"}); err != nil {
 		t.Fatal(err)
 	}

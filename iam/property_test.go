@@ -13,6 +13,7 @@ import (
 	gocmp "github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/iam/catalog"
 )
 
@@ -33,13 +34,13 @@ type randomWorld struct {
 	names     []string // permissions and roles to ask about
 }
 
-func newLand(t *testing.T, seed uint64) *randomWorld {
+func newLand(t *testing.T, seed uint64, cache check.Options) *randomWorld {
 	t.Logf("seed %d", seed)
 	// The clock is ahead of the node's, so that it alone decides what has expired.
 	clock := new(atomic.Int64)
 	clock.Store(time.Now().Add(24 * time.Hour).UnixNano())
 	l := &randomWorld{
-		fixture: newFixtureWith(t, false, authz.Options{Now: clock.Load}), oracle: newOracle(catalog.Shipped()),
+		fixture: newFixtureWith(t, false, authz.Options{Now: clock.Load}, cache), oracle: newOracle(catalog.Shipped()),
 		rand: rand.New(rand.NewPCG(seed, 1)), clock: clock, seen: map[string]int{},
 	}
 	l.roles = []string{
@@ -52,6 +53,7 @@ func newLand(t *testing.T, seed uint64) *randomWorld {
 	}
 	l.plantHierarchy()
 	l.plantSubjects()
+	l.put(initializedKey, Initialized{OrganizationID: "o0"})
 	l.commit(false)
 	for i := range 3 {
 		op, err := l.CreateRole(t.Context(), l.as(l.superuser), "o0", fmt.Sprintf("custom%d", i), "", l.somePermissions())
@@ -458,7 +460,7 @@ func TestProperty_AccessMatchesTheOracle(t *testing.T) {
 		worlds, rounds = 1, 15
 	}
 	for seed := range worlds {
-		l := newLand(t, seed)
+		l := newLand(t, seed, check.Options{})
 		allowed, denied := 0, 0
 		// Continue until there are enough decisions and changes of each kind for the test to be meaningful.
 		isMeaningful := func() bool {
