@@ -56,10 +56,15 @@ func (o *oracle) bind(b BindingAt) {
 }
 
 // replace sets the bindings of a resource at the time now. It does not restore a binding that expired within
-// the last day.
+// the last day. It removes the bindings that are not wanted, including expired ones.
 func (o *oracle) replace(on Resource, wanted []Binding, now int64) {
 	for old := range o.bindings {
 		if old.Resource == on && !slices.ContainsFunc(wanted, func(b Binding) bool { return b.RoleID == old.RoleID && b.Subject == old.Subject }) {
+			o.revoke(old)
+		}
+	}
+	for old := range o.expired {
+		if old.Resource == on && !slices.Contains(wanted, old.Binding) {
 			o.revoke(old)
 		}
 	}
