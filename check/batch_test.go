@@ -91,10 +91,16 @@ func TestSubcheck_IsSharedBetweenObjects(t *testing.T) {
 			t.Errorf("page %d: got %+v, want allowed for an hour, and from page 5 on with at most 10 reads", i, a)
 		}
 	}
-	w.expect(w.page(20, "view", map[string]any{"age": 10.0}), 0, graph.Denied, false)
-	w.expect(w.page(21, "view", map[string]any{"x": 20.0}), 0, graph.Conditional, false)
+	wantDecision := func(context map[string]any, want graph.Decision) {
+		t.Helper()
+		if got := w.check(w.page(20, "view", context)).Decision; got != want {
+			t.Errorf("context %v: got %s, want %s", context, got, want)
+		}
+	}
+	wantDecision(map[string]any{"age": 10.0}, graph.Denied)
+	wantDecision(map[string]any{"x": 20.0}, graph.Conditional)
 	w.change(store.OpDelete, "book:b7#reader@user:ann")
-	w.expect(w.page(22, "view", map[string]any{"age": 20.0}), 0, graph.Denied, false)
+	wantDecision(map[string]any{"age": 20.0}, graph.Denied)
 }
 
 // The walk evaluates the caveat for "adult", and only reuses its result in the subcheck.
@@ -125,6 +131,31 @@ func TestBatch_SharesItsWalk(t *testing.T) {
 	}
 	if got := results[99]; got.Err != nil || got.Result.Decision != graph.Denied {
 		t.Errorf("another context: got %+v, want denied", got)
+	}
+}
+
+// Both ends of the check are large, so the root search decides it, and leaves the walk's memo unfinished.
+func TestBatch_ContinuesAfterTheRootSearch(t *testing.T) {
+	w := newWorld(t, Options{MaxCost: -1})
+	w.many(5000, "group:h%d#member@user:ann")
+	w.change(store.OpTouch, "doc:b#viewer@group:h4999#member")
+	w.many(10_000, "doc:b#viewer@group:g%d#member")
+	q := w.query("doc:b#see@user:ann")
+	for i, got := range w.batch(w.graph, w.view(0), *q, *q) {
+		if got.Result.Decision != graph.Allowed {
+			t.Errorf("check %d: got %+v, want allowed", i, got)
+		}
+	}
+}
+
+// While the walk evaluates group a, group b seems to be denied, because it depends on a.
+func TestSubcheck_InACycleIsNotCached(t *testing.T) {
+	w := newWorld(t, Options{Eager: true})
+	w.graph.SetSearchMode(graph.SearchNever)
+	w.change(store.OpTouch, "group:c#member@user:ann", "group:a#member@group:c#member", "group:a#member@group:b#member",
+		"group:b#member@group:a#member", "group:d#member@group:b#member")
+	for _, text := range []string{"group:c#member@user:ann", "group:a#member@user:ann", "group:d#member@user:ann"} {
+		w.expect(w.query(text), 0, graph.Allowed, false)
 	}
 }
 

@@ -92,6 +92,28 @@ func TestEntry_IsStaleInDoubt(t *testing.T) {
 	}
 }
 
+// Wherever the budget runs out, a revocation at the end of a chain of types is noticed. There are more types than
+// a type mask has bits.
+func TestIsUnchanged_WithEveryBudget(t *testing.T) {
+	for _, types := range []int{5, 70} {
+		w := newWorld(t, Options{MaxCost: -1})
+		text := "definition user {}\ndefinition t0 { relation view: user }\n"
+		w.change(store.OpTouch, "t0:a#view@user:ann")
+		for i := range types {
+			text += fmt.Sprintf("definition t%d { relation view: t%d#view }\n", i+1, i)
+			w.change(store.OpTouch, fmt.Sprintf("t%d:a#view@t%d:a#view", i+1, i))
+		}
+		w.change(store.OpDelete, "t0:a#view@user:ann")
+		g, v := w.compile(text), w.view(0)
+		r := harness.Must(g.Resolve(t.Context(), v, w.query(fmt.Sprintf("t%d:a#view@user:ann", types))))
+		for budget := range 500 {
+			if ok, _ := g.IsUnchanged(&v, w.rev-1, graph.Subcheck{Program: r.Program, Object: r.Object}, r.Subjects(), budget); ok {
+				t.Fatalf("%d types, budget %d: got unchanged, want changed", types, budget)
+			}
+		}
+	}
+}
+
 // The test plants a wrong result under the hash of a check, with a key that differs in one field.
 func TestEntry_HashCollisionIsAMiss(t *testing.T) {
 	for field, change := range map[string]func(*key){
