@@ -35,17 +35,18 @@ type QuerySummary struct {
 // A QueryObserver is told about each query of one request. It must be safe for concurrent use.
 type QueryObserver interface{ ObserveQuery(QuerySummary) }
 
-// observer returns the observer of the request in ctx, or nil if it has none.
-func (s *Service) observer(ctx context.Context) QueryObserver {
-	if s.opts.Observer == nil {
-		return nil
-	}
-	return s.opts.Observer(ctx)
+// ObserverKey is the context key of a request's QueryObserver.
+type ObserverKey struct{}
+
+// observerOf returns the observer of the request in ctx, or nil if it has none.
+func observerOf(ctx context.Context) QueryObserver {
+	observer, _ := ctx.Value(ObserverKey{}).(QueryObserver)
+	return observer
 }
 
 // observeChecks passes the checks of a batch to the request's observer.
 func (ev *Evaluator) observeChecks(ctx context.Context, qs []Query, results []BatchItemResult) {
-	if observer := ev.service.observer(ctx); observer != nil {
+	if observer := observerOf(ctx); observer != nil {
 		for i := range qs {
 			observer.ObserveQuery(summarize(ev.tenant, &qs[i], &results[i].Result, results[i].Err))
 		}
@@ -54,7 +55,7 @@ func (ev *Evaluator) observeChecks(ctx context.Context, qs []Query, results []Ba
 
 // ObserveCheck passes a client's check, which the caller has evaluated in its own terms, to the request's observer.
 func (rt *ReservedTenant) ObserveCheck(ctx context.Context, q *Query, a *Result, err error) {
-	if observer := rt.tenant.service.observer(ctx); observer != nil {
+	if observer := observerOf(ctx); observer != nil {
 		observer.ObserveQuery(summarize(rt.tenant.name.stored, q, a, err))
 	}
 }

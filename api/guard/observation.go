@@ -56,11 +56,9 @@ type outcome struct {
 	isCanceled bool
 }
 
-type observationKey struct{}
-
 // Value implements context.Context.
 func (o *Observation) Value(key any) any {
-	if key == (observationKey{}) {
+	if key == (authz.ObserverKey{}) {
 		return o
 	}
 	return o.Context.Value(key)
@@ -122,14 +120,6 @@ func (o *Observation) EndItem(method string, code codes.Code, reason apierr.Reas
 
 // isCanceled reports whether the caller has canceled the request. The guard's own cancellations have other causes.
 func isCanceled(ctx context.Context) bool { return errors.Is(context.Cause(ctx), context.Canceled) }
-
-// QueryObserver returns the observer of the request in ctx, or nil. It is the value for authz.Options.Observer.
-func QueryObserver(ctx context.Context) authz.QueryObserver {
-	if o, ok := ctx.Value(observationKey{}).(*Observation); ok {
-		return o
-	}
-	return nil
-}
 
 // ObserveQuery implements authz.QueryObserver.
 func (o *Observation) ObserveQuery(q authz.QuerySummary) {

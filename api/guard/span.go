@@ -62,11 +62,10 @@ func describeRPCStatus(span telemetry.Span, code codes.Code) {
 
 // describeStatus adds the status that the client receives to the call's span. HTTP requests ignore the argument.
 func (c *call) describeStatus(sent codes.Code) {
-	switch {
-	case c.observation == nil:
-	case c.protocol == protocolGRPC:
+	if c.protocol == protocolGRPC {
 		describeRPCStatus(c.observation.span, sent)
-	case c.protocol == protocolHTTP:
+	}
+	if c.protocol == protocolHTTP {
 		c.observation.span.Int("http.response.status_code", int64(cmp.Or(c.http.status, http.StatusOK)))
 	}
 }

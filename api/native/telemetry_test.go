@@ -102,7 +102,7 @@ func TestTracer_SpansOfAWriteAndOfChecks(t *testing.T) {
 
 func TestTracer_EachCheckOnAStreamHasItsOwnTrace(t *testing.T) {
 	tracer, spans := recorded.New(1)
-	f, _ := serverWith(t, t.TempDir(), guard.Config{Tracer: tracer}, func(*Config) {}, authz.Options{Observer: guard.QueryObserver})
+	f, _ := serverWith(t, t.TempDir(), guard.Config{Tracer: tracer}, func(*Config) {}, authz.Options{})
 	stream := harness.Must(f.permissions.StreamCheck(inTrace(deadline(t))))
 	const name = "pemba.v1.PermissionService/StreamCheck"
 	for _, permission := range []string{"view", "edit"} {
