@@ -108,10 +108,10 @@ func TestStart_InvalidValueTurnsTracingOff(t *testing.T) {
 
 func TestStart_ExportErrorsHoldNoSecrets(t *testing.T) {
 	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		http.Error(w, "invalid: "+r.Header.Get("Authorization"), http.StatusUnauthorized)
+		http.Error(w, "invalid: "+strings.ReplaceAll(r.Header.Get("Authorization"), "=", `\u003d`), http.StatusUnauthorized)
 	}))
 	defer web.Close()
-	log := export(t, "EXPORTER_OTLP_ENDPOINT=http://user:password@"+web.Listener.Addr().String(), "EXPORTER_OTLP_HEADERS=authorization=Bearer%20secret")
+	log := export(t, "EXPORTER_OTLP_ENDPOINT=http://user:password@"+web.Listener.Addr().String(), "EXPORTER_OTLP_HEADERS=authorization=Bearer%20secret==")
 	if !log.Contains("401 Unauthorized") || log.Contains("secret") || log.Contains("password") {
 		t.Errorf("got %q, want the status and no secret", log)
 	}

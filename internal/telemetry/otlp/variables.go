@@ -105,7 +105,8 @@ func headerRedactor() *strings.Replacer {
 	for header := range strings.SplitSeq(exporterSetting("HEADERS"), ",") {
 		_, value, _ := strings.Cut(header, "=")
 		value, _ = url.PathUnescape(value) // The SDK has accepted the value.
-		for word := range strings.FieldsSeq(value) {
+		// Also split at the characters that a JSON or HTML response may escape.
+		for word := range strings.FieldsFuncSeq(value, func(c rune) bool { return strings.ContainsRune(` =+/\"'&<>`, c) }) {
 			if len(word) >= minSecretBytes {
 				pairs = append(pairs, word, "***")
 			}
