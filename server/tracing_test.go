@@ -130,7 +130,7 @@ func TestTracing_NamesThePermissionInEveryAPI(t *testing.T) {
 		{"/v1/permissions/check", spice, "allowed"},
 		{"/v1/permissions/checkbulk", `"items":[{` + spice + `}]`, "allowed"},
 		{"/v1/permissions/resources", `"resourceObjectType":"doc",` + spiceUser, "list"},
-		{"/access/v1/evaluation", zen, "allowed"},
+		{"/access/v1/evaluation", zen, "allowed,name=POST /access/v1/evaluation"},
 		{"/access/v1/evaluations", zen + `,"evaluations":[{},{}]`, "allowed"},
 		{"/access/v1/search/subject", zen, "list"},
 		{"/stores/" + store + "/check", fga, "denied,http.route=/stores/{store_id}/check"},

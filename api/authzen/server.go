@@ -64,6 +64,8 @@ func Register(guarded *guard.Server, c Config) {
 		Services: []string{desc.ServiceName},
 		Patterns: map[string]guard.Auth{
 			accessPath: guard.AuthKey, "GET " + metadataPath: guard.AuthNone, "GET " + metadataPath + "/stores/{id}": guard.AuthNone,
+			// accessPath covers these too, but spans are named after their pattern.
+			accessPath + "evaluation": guard.AuthKey, accessPath + "evaluations": guard.AuthKey, accessPath + "search/{kind}": guard.AuthKey,
 		},
 		Handler: newGateway, MaxRequestBytes: maxRequestBytes,
 		Reject: func(w http.ResponseWriter, r *http.Request, e *authz.Error) {
