@@ -220,6 +220,24 @@ func TestResolve_AdmitsOnlyDeliberateSplitsByMethod(t *testing.T) {
 	}
 }
 
+func TestResolve_AdmitsASplitBesideAWiderGetRoute(t *testing.T) {
+	config := parse(t, preamble+`routes:
+  - {match: "GET /d/{id}", object: "document:{id}", permission: view}
+  - {match: "/d/{id}", object: "document:{id}", permission: edit}
+  - {match: "GET /d/{id}/", object: "document:{id}", permission: view}
+  - {match: "/d/{id}/", object: "document:{id}", permission: edit}
+  - {match: "GET /d/{id}/acl", object: "document:{id}", permission: delete}
+  - {match: "GET /d/admin", object: "site:admin", permission: view}`)
+	for uri, want := range map[string]string{
+		"/d/a": "document:a edit", "/d/a/b": "document:a edit",
+		"/d/a/acl": "rejected", "/d/admin": "rejected", "/d/ADMIN": "rejected", "/d/admin/": "rejected",
+	} {
+		if got := resolve(config, "POST", "app", uri); got != want {
+			t.Errorf("POST %s: got %q, want %q", uri, got, want)
+		}
+	}
+}
+
 func TestResolve_LimitsTheLengthOfTheURL(t *testing.T) {
 	config := parse(t, preamble+hostileRoutes)
 	padding := strings.Repeat("a", maxURL-len("GETapp/?"))
