@@ -143,7 +143,7 @@ var limitSections = []struct {
 			{"connections", "{api/guard.defaultConnections}, or one for each {bytes api/guard.memoryPerRequest} of memory",
 				"`--memory-limit`, `ulimit -n`", ConnectionLimitExceeded},
 			{"authenticated connections", "3/4 of all connections, so 9/16 for one owner", fixed, ConnectionLimitExceeded},
-			{"anonymous connections, which have not sent valid credentials yet",
+			{"anonymous connections, which have not sent valid credentials yet; at the limit, a new address evicts one immediately",
 				"1/4 of all connections, so 3/16 for one address; half of that with `--oidc-issuer`", fixed, ConnectionLimitExceeded},
 			{"how long a new connection beyond its address's share waits, unread, before the address's oldest anonymous connection is closed",
 				"up to {api/guard.maxConnWait}, while the total limit has room", fixed, ConnectionLimitExceeded},
