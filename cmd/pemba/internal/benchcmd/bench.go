@@ -100,12 +100,15 @@ With several addresses, all nodes must be up at the start. If one stops, its cal
 retry on the others for up to --timeout, and return when it is back (streams return in
 the next round). Failed attempts count as errors, and their time counts as latency.
 Unlike pemba's clients, the callers do not hedge, so they wait about 15 seconds for a
-node that freezes without closing its connections.
+node that freezes without closing its connections. Meanwhile the other callers send the
+requests, so one frozen node may show only in the maximum latency. With --op merged,
+callers keep trying a frozen node, which inflates the error count.
 
 By default, each caller sends its next request after the previous response (closed
-loop). With --rate, requests start at fixed times, and latency is measured from these
-times. A stalled server therefore counts as slow for every request that would have
-waited. The report says if the rate was not reached.
+loop), so a stall delays few requests and barely changes the percentiles. With --rate,
+requests start at fixed times, and latency is measured from these times. A stalled server
+therefore counts as slow for every request that would have waited. The report says if the
+rate was not reached.
 
 --target-p99 finds the capacity: it raises the rate until the latency or the error rate exceeds
 its threshold twice, and reports the highest rate that held twice. It says if the load
