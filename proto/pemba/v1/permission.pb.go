@@ -2786,7 +2786,7 @@ func (x *ExplainStep) GetContextual() bool {
 }
 
 // Cost is the cost of a decision. The same check at the same revision has the same
-// cost, unless the decision comes from a cache.
+// cost, unless it reuses work from the cache or from another check.
 type Cost struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Evaluated nodes of the compiled schema.
