@@ -122,6 +122,6 @@ func (b *Batch) awaitFlight(waiter Waiter, out *graph.Result) bool {
 	n := b.checker.counters()
 	n.coalesced.Add(1)
 	n.saved.Add(uint64(max(a.Steps+a.Reads-out.Steps-out.Reads, 0)))
-	out.Decision, out.Missing, out.Since, out.Until, out.UsedContext = a.Decision, slices.Clone(a.Missing), a.Since, a.Until, a.UsedContext
+	out.Decision, out.Missing, out.Since, out.Until = a.Decision, slices.Clone(a.Missing), a.Since, a.Until
 	return true
 }

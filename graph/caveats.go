@@ -17,8 +17,6 @@ type caveatResults struct {
 	values map[store.CaveatRef]value
 	// missing[i] is the parameter name for bit i of value.missing.
 	missing []string
-	// used is set once a caveat has been evaluated.
-	used bool
 	// time is the time spent on caveats so far. The query fails when it exceeds maxTime.
 	time    time.Duration
 	maxTime time.Duration
@@ -36,7 +34,6 @@ var unfitContext = value{truth: denied, missing: 1}
 // The argument stored is the tuple's context as JSON. The remaining arguments identify the tuple in
 // an error.
 func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject store.ObjectID) value {
-	w.caveats.used = true
 	// Charge a flat price for the caveat. A separate time limit guards against caveats that cost far more.
 	w.reads += caveatReads - 1
 	if !w.chargeRead() {

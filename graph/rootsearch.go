@@ -95,7 +95,6 @@ func (w *walk) speculate(path map[tupleSetID]store.ObjectID) {
 	case v.truth == allowed || v.truth == denied:
 		r.result, w.err = value{truth: v.truth}, errDecided
 		w.since, w.until = max(w.since, speculative.since), min(w.until, speculative.until)
-		w.caveats.used = w.caveats.used || speculative.caveats.used
 	case speculative.memory.rejection == nil && !errors.As(speculative.err, new(*LimitError)):
 		// Exceeding the speculative walk's own limits is harmless, but a scheduler error ends the whole
 		// query.

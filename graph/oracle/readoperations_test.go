@@ -29,10 +29,7 @@ func (r *reading) verifyCheck(q graph.Query) {
 		return
 	}
 	q.Now = min(max(random.Time(r.Rand), a.Since), a.Until-1)
-	if !a.UsedContext {
-		q.Context = random.Context(r.Rand, r.Schema)
-	}
-	r.expect(r.check(q), got, "at the time", q.Now, "with the context", q.Context)
+	r.expect(r.check(q), got, "at the time", q.Now)
 }
 
 func (r *reading) verifyObjects(q graph.Query) {
