@@ -119,6 +119,7 @@ func (c *compiler) compile() (*Graph, error) {
 	c.pacer.Pause()
 	c.g.findFamilies(c.pacer, users)
 	c.g.findSearches(c.pacer, users)
+	c.g.params = paramsOf(c.g.caveats)
 	c.g.wasExpensive = make([]atomic.Bool, len(c.g.programs))
 	c.g.compiledBytes += c.g.tables.bytes() + c.g.syms.Bytes() + bytesOf(c.g.wasExpensive)
 	return c.g, nil

@@ -146,7 +146,7 @@ func TestDepends_FollowsTheKindsOfSubject(t *testing.T) {
 				t.Fatal(err)
 			}
 			var got []string
-			found := w.graph.dependencies(r.Program, r.Subjects())
+			found, _ := w.graph.dependencies(r.Program, r.Subjects())
 			for _, d := range found.shapes {
 				s := y.Shape(d.id)
 				text := y.Name(s.Type) + "#" + y.Name(s.Relation) + "@" + y.Name(s.SubjectType)

@@ -62,7 +62,7 @@ type Tuning struct {
 	MaxGroups int
 	// MaxSkippedPerPause limits the invisible tuple versions that a query skips between two pauses.
 	MaxSkippedPerPause int
-	// MaxDepends is the capacity of the dependency cache. The cache is emptied when it is full.
+	// MaxDepends is the capacity of the dependency cache.
 	MaxDepends int
 	// IdleTuples is the number of tuples that a check follows before it starts reverse searches.
 	IdleTuples int
