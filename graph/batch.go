@@ -16,7 +16,8 @@ import (
 // share one walk, with its memo, groups, caveat results and reverse searches.
 //
 // Neither sharing nor a Cache changes a decision or causes an error. They may yield the correct decision where a
-// fresh walk would reach a limit, and the period from Result.Since to Result.Until may be shorter.
+// fresh walk would reach a limit. The period from Result.Since to Result.Until may differ from a fresh walk's, but
+// the decision holds throughout it.
 //
 // The zero value is ready to use, and the caller must call Reset at the end. A Batch is not safe for concurrent
 // use.
