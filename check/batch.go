@@ -24,7 +24,9 @@ type Batch struct {
 	// query is the check that is being evaluated. It points into resolved.
 	query *graph.Resolved
 	coalescing
-	digests contextDigests
+	// hasWaited is set once any check of the batch has waited for a flight.
+	hasWaited bool
+	digests   contextDigests
 	// sincePause is the work on keys and validations since they last yielded to the scheduler, in lookups.
 	sincePause int
 	// cost sums up the walks, so that the batch updates the shared counters only once.
@@ -60,7 +62,7 @@ func (b *Batch) Close() {
 	clear(b.resolved[:b.used])
 	b.digests.reset()
 	b.checker, b.ctx, b.graph, b.view = nil, nil, nil, store.View{}
-	b.used, b.sincePause, b.coalescing, b.cost = 0, 0, coalescing{}, walkCost{}
+	b.used, b.sincePause, b.coalescing, b.hasWaited, b.cost = 0, 0, coalescing{}, false, walkCost{}
 	batches.Put(b)
 }
 

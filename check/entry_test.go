@@ -147,7 +147,7 @@ func TestEntry_HashCollisionIsAMiss(t *testing.T) {
 			w.checker.flights[k.hash] = []*flight{{key: k, revision: w.rev}}
 			b.query = new(harness.Must(w.graph.Resolve(t.Context(), w.view(0), q)))
 			b.waiter = &scheduler{}
-			if err := b.Coalesce(); err != nil {
+			if err := b.Coalesce(true); err != nil {
 				t.Errorf("got %v, want no wait for the flight of another check", err)
 			}
 		})

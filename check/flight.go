@@ -50,7 +50,12 @@ type coalescing struct {
 var errCoalesced = errors.New("an equal check is in flight")
 
 // Coalesce implements graph.Cache.
-func (b *Batch) Coalesce() error {
+func (b *Batch) Coalesce(isLong bool) error {
+	// A batch that has waited is probably part of a stampede, so it looks for a flight at once. Otherwise its
+	// abandoned walks would add up until it needs a long slot, and the scheduler might reject it.
+	if !isLong && !b.hasWaited {
+		return nil
+	}
 	if b.waiter != nil && b.waiter.MayWait(b.ctx) {
 		if k, ok := b.keyOf(b.wholeCheck()); ok {
 			b.joinFlight(&k)
@@ -101,18 +106,20 @@ func (b *Batch) endFlight() {
 		return
 	}
 	b.led = nil
+	// Wake the waiters after unlocking, because their next checks need the lock.
+	defer close(f.done)
 	c.flightsMu.Lock()
 	defer c.flightsMu.Unlock()
 	c.flights[f.key.hash] = slices.DeleteFunc(c.flights[f.key.hash], func(other *flight) bool { return other == f })
 	if len(c.flights[f.key.hash]) == 0 {
 		delete(c.flights, f.key.hash)
 	}
-	close(f.done)
 }
 
 // awaitFlight waits for b.awaited. If its result is valid for the current check, it stores the result in out and
 // returns true.
 func (b *Batch) awaitFlight(waiter Waiter, out *graph.Result) bool {
+	b.hasWaited = true
 	b.walks.Reset()
 	waiter.Wait(b.ctx, b.awaited.done)
 	a := &b.awaited.result

@@ -159,6 +159,22 @@ func TestFlight(t *testing.T) {
 				w.wantDone(graph.Allowed, c)
 			}
 		},
+		"a batch that has waited joins the next flight without asking for a slot": func(t *testing.T, w *world) {
+			first, second, pauses := w.start(age(20)), w.start(age(21)), 0
+			q := w.query("shelf:a#export@user:ann")
+			q.Scheduler = &scheduler{onPause: func() { pauses++ }}
+			qs := []graph.Query{*q, *q}
+			age(20)(&qs[0])
+			age(21)(&qs[1])
+			go w.batch(w.graph, w.view(0), qs...)
+			synctest.Wait()
+			pauses = 0
+			first.finish()
+			second.finish()
+			if s := w.checker.Stats(); s.Coalesced != 2 || pauses != 0 {
+				t.Errorf("got %+v and %d pauses in the second check, want 2 coalesced checks and no pause", s, pauses)
+			}
+		},
 		"a waiter can be canceled": func(t *testing.T, w *world) {
 			leader, canceled, other := w.start(), w.start(), w.start()
 			canceled.cancel()

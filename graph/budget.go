@@ -90,8 +90,8 @@ func (w *walk) pause() error {
 	if w.scheduler == nil {
 		return w.ctx.Err()
 	}
-	if cache := w.subchecks.cache; cache != nil && w.work() > w.g.thresholds.ExpensiveWalk {
-		if err := cache.Coalesce(); err != nil {
+	if cache := w.subchecks.cache; cache != nil {
+		if err := cache.Coalesce(w.work() > w.g.thresholds.ExpensiveWalk); err != nil {
 			return err
 		}
 	}

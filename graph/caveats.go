@@ -106,7 +106,7 @@ func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, 
 	if w.scheduler != nil {
 		begun := time.Now()
 		if cache := w.subchecks.cache; cache != nil {
-			w.err = cache.Coalesce()
+			w.err = cache.Coalesce(true)
 		}
 		if w.err == nil {
 			w.err = w.scheduler.Acquire(w.ctx)
