@@ -26,7 +26,7 @@ definition doc {
 	relation other: user
 	permission view = (owner->deputy + folder->viewer + source.all(member)) - (banned + owner)
 }`
-	// Each case lists writes, where "-" marks a deletion, and says whether the cached result survives them.
+	// Each case lists writes, and says whether the cached result survives them.
 	for writes, isHit := range map[string]bool{
 		"doc:a#other@user:ann":                                true,
 		"doc:b#folder@folder:f":                               true,
@@ -61,14 +61,67 @@ definition doc {
 				q := w.query("doc:a#view@user:ann")
 				q.Subjects = append(q.Subjects, w.query("doc:a#view@user:cid").Subjects...)
 				w.expect(q, 0, graph.Allowed, false)
-				for write := range strings.FieldsSeq(writes) {
-					if deleted, ok := strings.CutPrefix(write, "-"); ok {
-						w.change(store.OpDelete, deleted)
-					} else {
-						w.change(store.OpTouch, write)
-					}
-				}
+				w.writeEach(writes)
 				w.expect(q, 0, harness.Must(w.graph.Check(t.Context(), w.view(0), q)).Decision, isHit)
+			})
+		}
+	}
+}
+
+// writeEach writes each of the space-separated tuples in its own revision. A leading "-" marks a deletion.
+func (w *world) writeEach(writes string) {
+	for write := range strings.FieldsSeq(writes) {
+		if deleted, ok := strings.CutPrefix(write, "-"); ok {
+			w.change(store.OpDelete, deleted)
+		} else {
+			w.change(store.OpTouch, write)
+		}
+	}
+}
+
+func TestEntry_SurvivesChangesToOtherGroups(t *testing.T) {
+	const text = `
+definition user {}
+definition team { relation member: user | user:* }
+definition group {
+	relation member: team#member | group#member
+	relation lead: user
+	permission manage = lead
+}
+definition doc {
+	relation viewer: group#member
+	relation banned: group#member | group#manage
+	relation rival: group#member
+	permission view = (viewer - rival->lead) - (banned + rival)
+}`
+	for writes, isHit := range map[string]bool{
+		"doc:a#banned@group:ops#member":     true,
+		"group:eng#member@group:ops#member": true,
+		"doc:b#banned@group:eng#member":     true,
+
+		"doc:a#banned@group:eng#member":                          false,
+		"doc:a#banned@group:public#member":                       false,
+		"doc:a#banned@group:ops#manage":                          false,
+		"doc:a#rival@group:ops#member":                           false,
+		"-group:eng#member@group:core#member":                    false,
+		"-team:t#member@user:ann -doc:a#viewer@group:eng#member": false,
+	} {
+		// With many teams, there is no budget to find the groups.
+		for _, teams := range []int{0, minBudget / 2} {
+			t.Run(fmt.Sprint(writes, "/", teams), func(t *testing.T) {
+				w := newWorld(t, Options{Eager: true, MaxCost: 1 << 20})
+				w.graph = w.compile(text)
+				w.writeEach(`doc:a#viewer@group:eng#member group:eng#member@group:core#member group:core#member@team:t#member
+					team:t#member@user:ann group:public#member@team:all#member team:all#member@user:* group:ops#lead@user:ann`)
+				w.many(teams, "team:t%d#member@user:ann")
+				q := w.query("doc:a#view@user:ann")
+				w.expect(q, 0, graph.Allowed, false)
+				w.writeEach(writes)
+				if !isHit {
+					w.expect(q, 0, graph.Denied, false)
+				} else if teams == 0 {
+					w.expect(q, 0, graph.Allowed, true)
+				}
 			})
 		}
 	}

@@ -200,7 +200,9 @@ func (w *walk) narrow(to goal) *reverseSearch {
 		// This search and the root search share the credit, so that together they make at most twice the
 		// reads of the walk.
 		credit /= 2
+		before := w.work()
 		w.searchForRoot()
+		w.subchecks.excluded += w.work() - before
 	}
 	s := w.searchFor(to)
 	w.runSearch(s, credit)
