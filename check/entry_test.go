@@ -105,6 +105,9 @@ definition doc {
 		"doc:a#rival@group:ops#member":                           false,
 		"-group:eng#member@group:core#member":                    false,
 		"-team:t#member@user:ann -doc:a#viewer@group:eng#member": false,
+
+		// After these writes, group:eng is neither reachable nor one of ann's groups.
+		"-group:eng#member@group:core#member -doc:a#viewer@group:eng#member": false,
 	} {
 		// With many teams, there is no budget to find the groups.
 		for _, teams := range []int{0, minBudget / 2} {
