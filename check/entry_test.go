@@ -130,6 +130,24 @@ definition doc {
 	}
 }
 
+func TestIsUnchanged_GroupsLeaveBudgetForTheSearch(t *testing.T) {
+	var types, usersets strings.Builder
+	for i := range 100 {
+		fmt.Fprintf(&types, "definition team%d { relation member: user }\n", i)
+		fmt.Fprintf(&usersets, " | team%d#member", i)
+	}
+	w := newWorld(t, Options{})
+	g := w.compile(fmt.Sprintf("definition user {}\n%sdefinition doc { relation viewer: user%s }", &types, &usersets))
+	w.many(200, "team0:t%d#member@user:ann")
+	w.writeEach("doc:a#viewer@user:ann doc:b#viewer@team0:other#member")
+	v := w.view(0)
+	r := harness.Must(g.Resolve(t.Context(), v, w.query("doc:a#viewer@user:ann")))
+	const budget = 1000
+	if ok, cost := g.IsUnchanged(&v, w.rev-1, graph.Subcheck{Program: r.Program, Object: r.Object}, r.Subjects(), budget); !ok || cost > budget {
+		t.Errorf("got %t after %d lookups, want true after at most %d", ok, cost, budget)
+	}
+}
+
 func TestEntry_IsStaleInDoubt(t *testing.T) {
 	for _, books := range []int{minBudget, maxBudget + 1} {
 		for _, isTrimmed := range []bool{false, true} {
