@@ -211,13 +211,13 @@ func (l *Load) supervise(ctx context.Context, responseTimes *timeline, fail func
 	if l.Fault != nil {
 		fault = time.After(l.FaultAfter)
 	}
-	patience := l.Timeout
+	gracePeriod := l.Timeout
 	if l.Retry && len(l.Conns) > 1 {
 		// Requests to a frozen node fail over only when their connection fails.
-		patience += silenceLimit
+		gracePeriod += silenceLimit
 	}
 	if l.Timeout > 0 && l.Duration > 0 {
-		timeout = time.After(l.Duration + patience)
+		timeout = time.After(l.Duration + gracePeriod)
 	}
 	done := make(chan struct{})
 	var wg sync.WaitGroup
@@ -234,7 +234,7 @@ func (l *Load) supervise(ctx context.Context, responseTimes *timeline, fail func
 					fail(err)
 				}
 			case <-timeout:
-				fail(fmt.Errorf("requests still have no response %s after the end of the run", patience))
+				fail(fmt.Errorf("requests still have no response %s after the end of the run", gracePeriod))
 			case <-done:
 				return
 			}
