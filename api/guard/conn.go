@@ -150,7 +150,7 @@ const maxConnWait = connectTimeout / 2
 // connection instead would also lock out callers that are about to present credentials.
 //
 // In a burst, even the oldest connection is about to present credentials. So a connection that would evict a
-// young one from its own network waits instead. It is not read meanwhile, so it needs no buffers.
+// young one from its own network waits instead. It is not read while it waits, so it needs no buffers.
 //
 // A trusted proxy carries requests for many clients, so the per-address limit would be too low for it.
 // Instead, all trusted proxies together get the share of one authenticated caller. Once that share is used
