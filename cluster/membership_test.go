@@ -170,12 +170,20 @@ func TestRemove_NodeStopsAndCannotRejoin(t *testing.T) {
 
 // A removed node still receives requests, and its writes wait for a leader until it stops.
 func TestRemove_NodeStopsAsSoonAsItLosesItsLeader(t *testing.T) {
+	t.Run("connected", func(t *testing.T) { testRemovedNodeStops(t, false) })
+	t.Run("misses the new configuration", func(t *testing.T) { testRemovedNodeStops(t, true) })
+}
+
+func testRemovedNodeStops(t *testing.T, missesConfiguration bool) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startAndJoin(t)
 		leader := l.leaderOf(t, ids...)
 		victim := followers(leader, ids)[0]
 		n := l.nodes[victim]
 		eventually(t, "the node has announced itself", n.joiner.announced.Load)
+		if missesConfiguration {
+			l.blockRaft(leader, victim)
+		}
 		if err := l.nodes[leader].RemoveNode(t.Context(), victim, false); err != nil {
 			t.Fatal(err)
 		}
