@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -243,5 +244,42 @@ func TestFreshness_AtTheStartNeedsAMajority(t *testing.T) {
 		}
 		l.reconnect(late)
 		l.awaitReady(t, late)
+	})
+}
+
+// Heartbeats use other connections than the pipeline, so no election would rescue a follower whose pipeline
+// stays broken. The writes are steady, so that the leader never sends the empty requests of an idle cluster.
+func TestCatchUp_IsPromptAfterAConnectionReset(t *testing.T) {
+	const interval, limit = labCommitTimeout / 5, 100 * time.Millisecond
+	labTest(t, func(t *testing.T, l *lab) {
+		l.network = newLabNetwork(func(*Node, Batch) {})
+		ids := l.startThree(t, nil)
+		<-time.After(3 * time.Second) // The members finish announcing themselves.
+		leader := l.nodes[l.leaderOf(t, ids...)].Node
+		for _, reset := range append(followers(leader.cfg.NodeID, ids), leader.cfg.NodeID) {
+			synctest.Wait() // No request is in flight, so only a failed send can reveal the reset.
+			began, failedSends := time.Now(), l.network.failedSends.Load()
+			l.resetConns(reset)
+			var want uint64
+			for i := 0; time.Since(began) < limit; i++ {
+				ctx, cancel := context.WithTimeout(t.Context(), limit)
+				out, err := leader.Propose(ctx, write(i))
+				cancel()
+				if err != nil {
+					t.Fatalf("a write fails after a reset of the connections of %s: %v", reset, err)
+				}
+				want = out.Revision
+				<-time.After(interval)
+			}
+			for _, id := range ids {
+				if got := l.nodes[id].raft.LastIndex(); got < want {
+					t.Fatalf("%v after a reset of the connections of %s, the log of %s ends at %d, want %d", limit, reset, id, got, want)
+				}
+			}
+			// There are no pipelines under the race detector; see labTransport.
+			if l.network.failedSends.Load() == failedSends && !harness.UnderRace {
+				t.Errorf("no send failed after a reset of the connections of %s", reset)
+			}
+		}
 	})
 }

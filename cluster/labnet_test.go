@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -56,8 +57,14 @@ type labNetwork struct {
 	conns  map[labPath]*labConn
 	// inTransit counts the messages that a fault is holding back.
 	inTransit atomic.Int64
+	// failedSends counts the requests that a pipeline could not send because its connection was broken.
+	failedSends atomic.Int64
 	// onArrival is called when a forwarded batch reaches its destination node.
 	onArrival func(to *Node, g Batch)
+}
+
+func newLabNetwork(onArrival func(to *Node, g Batch)) *labNetwork {
+	return &labNetwork{faults: map[labPath]linkFault{}, conns: map[labPath]*labConn{}, onArrival: onArrival}
 }
 
 // labConn is a connection between two processes.
@@ -402,26 +409,27 @@ func (w networkTransport) AppendEntriesPipeline(_ raft.ServerID, to raft.ServerA
 	if err != nil {
 		return nil, err
 	}
-	p := &networkPipeline{requests: make(chan *networkAppend, 1), responses: make(chan raft.AppendFuture)}
+	p := &networkPipeline{conn: c, requests: make(chan *networkAppend, 1), responses: make(chan raft.AppendFuture)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	go p.run(c)
+	go p.run()
 	return p, nil
 }
 
 // networkPipeline sends requests in order over one connection. Like Raft's real pipeline, it accepts two at a time.
 type networkPipeline struct {
+	conn      *labConn
 	requests  chan *networkAppend
 	responses chan raft.AppendFuture
 	ctx       context.Context
 	cancel    context.CancelFunc
 }
 
-func (p *networkPipeline) run(c *labConn) {
+func (p *networkPipeline) run() {
 	for {
 		select {
 		case a := <-p.requests:
 			var response any
-			if response, a.err = c.exchange(raft.RPC{Command: a.request}, sizeOfAppend(a.request)); a.err == nil {
+			if response, a.err = p.conn.exchange(raft.RPC{Command: a.request}, sizeOfAppend(a.request)); a.err == nil {
 				*a.response = *response.(*raft.AppendEntriesResponse) // Raft gives no other response to this request.
 			}
 			select {
@@ -435,6 +443,11 @@ func (p *networkPipeline) run(c *labConn) {
 }
 
 func (p *networkPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	if p.conn.ctx.Err() != nil {
+		// As in the real pipeline, a failed send gets no response, so this error is the only sign of the reset.
+		p.conn.lab.network.failedSends.Add(1)
+		return nil, syscall.ECONNRESET
+	}
 	a := &networkAppend{start: time.Now(), request: args, response: resp}
 	select {
 	case p.requests <- a:

@@ -58,14 +58,37 @@ func TestSim_Cluster(t *testing.T) {
 	}
 	t.Logf("%d fault steps in %d runs, of which %d failed; %d outages of a minute, %d writes that arrived after their callers had given up",
 		totals.steps, totals.runs, totals.failures, totals.outages, totals.lateWrites)
-	// Both occur in about every second run.
-	if totals.runs >= 100 && (totals.outages == 0 || totals.lateWrites == 0) {
-		t.Error("the faults caused no outage or no late write, so the assertions about them were never tested")
+	t.Logf("%d log writes that a leader lost in a crash, %d failed sends of a pipeline", totals.lostLogWrites, totals.failedSends)
+	// Each of these occurs many times in 100 runs, except that there are no pipelines under the race detector.
+	if totals.runs >= 100 && (totals.outages == 0 || totals.lateWrites == 0 || totals.lostLogWrites == 0 || totals.failedSends == 0 && !harness.UnderRace) {
+		t.Error("one of the events above never occurred, so the assertions about it were never tested")
 	}
 }
 
+// Few random runs have this fault, so this test always injects it.
+func TestSim_LeaderLosesItsLogWrite(t *testing.T) {
+	seed := newSeed(0)
+	t.Log("seed", seed)
+	synctest.Test(t, func(t *testing.T) {
+		s := newSim(t, seed, new(simTotals))
+		s.checkRecovery()
+		for before := s.steps; s.steps == before; {
+			s.l.leaderOf(t, s.running()...)
+			s.crashDuringWrite() // This does nothing if it picks a follower.
+		}
+		if got := s.totals.lostLogWrites; got != 1 {
+			s.errorf("the leader lost %d log writes, want 1", got)
+		}
+		s.checkRecovery()
+		s.checkData()
+	})
+}
+
 // simTotals counts what all runs have covered.
-type simTotals struct{ runs, failures, steps, outages, lateWrites int }
+type simTotals struct {
+	runs, failures, steps, outages, lateWrites int
+	lostLogWrites, failedSends                 int64
+}
 
 // simSeeds yields n seeds or, with PEMBA_SIM, as many as there is time for.
 func simSeeds(t *testing.T, n int) func(func(int, uint64) bool) {
@@ -166,7 +189,7 @@ func newSim(t *testing.T, seed uint64, totals *simTotals) *sim {
 	s.dir = fastDir(t) // This comes first, so that it is removed after the nodes have stopped.
 	s.l = newLab(t)
 	s.clients = &simClients{simHistory: s.simHistory, lab: s.l, exists: map[int]bool{}, gaveUp: map[string]time.Time{}, forbidden: map[string]string{}}
-	s.l.network = &labNetwork{faults: map[labPath]linkFault{}, conns: map[labPath]*labConn{}, onArrival: s.clients.noteArrival}
+	s.l.network = newLabNetwork(s.clients.noteArrival)
 	t.Cleanup(func() {
 		s.log.Info("the run ends")
 		s.l.heal()
@@ -235,6 +258,7 @@ func (s *sim) runWithFaults() {
 		s.runFor(time.Duration(s.rng.Int64N(int64(longest)+1)) * time.Duration(s.steps-before))
 	}
 	s.totals.steps += s.steps
+	s.totals.failedSends += s.l.network.failedSends.Load()
 	s.checkOutageIsReported()
 	s.checkRecovery()
 	stopClients()

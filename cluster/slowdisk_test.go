@@ -28,6 +28,9 @@ type slowDisk struct {
 	changed wait.Signal
 	// delayNextProbe makes one probe last until the end of the test.
 	delayNextProbe atomic.Bool
+	// isOff makes the disk lose log writes, including the one in progress. lostWrites counts them.
+	isOff      atomic.Bool
+	lostWrites atomic.Int64
 }
 
 func (d *slowDisk) set(latency time.Duration) {
@@ -56,7 +59,12 @@ type slowDiskLog struct {
 }
 
 func (l slowDiskLog) StoreLogs(logs []*raft.Log) error {
-	return errors.Join(l.disk.sync(), l.LogStore.StoreLogs(logs))
+	err := l.disk.sync()
+	if l.disk.isOff.Load() {
+		l.disk.lostWrites.Add(1)
+		return errProcessExited
+	}
+	return errors.Join(err, l.LogStore.StoreLogs(logs))
 }
 
 type slowDiskStable struct {
