@@ -73,7 +73,7 @@ func TestFindCapacity_FindsItDespiteAStallAndReportsTheStall(t *testing.T) {
 		if s.Exceeded != "latency" || math.Abs(s.Stall.Seconds-stall.Seconds()) > 0.01 || math.Abs(s.Stall.At-0.245) > 0.01 {
 			t.Errorf("exceeded %q, stall %+v", s.Exceeded, s.Stall)
 		}
-		if before, during := s.Timeline[10], s.Timeline[40]; before.PerSecond != 200 || during.PerSecond != 0 {
+		if before, during := s.Timeline[10], s.Timeline[40]; before.PerSecond != 200 || before.P99 != before.Max || during.PerSecond != 0 {
 			t.Errorf("the timeline has %+v before the stall and %+v during it", before, during)
 		}
 	})

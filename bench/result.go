@@ -32,6 +32,8 @@ func latencyOf(h *hdrhistogram.Histogram) Latency {
 type Result struct {
 	Op      Op  `json:"operation"`
 	Callers int `json:"callers"`
+	// Start is when the run began. It relates the Timeline to the logs and metrics of the servers.
+	Start time.Time `json:"start_time,omitzero"`
 	// Partial is true if the run stopped early. The latencies then include the time that unanswered requests
 	// had waited.
 	Partial bool `json:"partial,omitempty"`
@@ -146,6 +148,7 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timelin
 		all.merge(part)
 	}
 	r := all.result(l.Callers, took)
+	r.Start = p.start.UTC()
 	r.Partial = isPartial
 	r.observations = all.sample.observations()
 	r.Timeline = responseTimes.intervals(took)

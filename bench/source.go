@@ -22,6 +22,8 @@ type Queries struct {
 	order      permutation
 	next       atomic.Uint64 // the position of the next query in a uniform distribution
 	sources    atomic.Uint64 // the number of sources created so far
+	// keep is the function given to Filter, if any.
+	keep func(Query) bool
 }
 
 // Queries returns the queries about p in an order that depends on seed. skew is the exponent of a
@@ -35,6 +37,12 @@ func (p *Population) Queries(seed uint64, skew float64) *Queries {
 // Limit restricts q to its first n queries, which then repeat. It returns q.
 func (q *Queries) Limit(n uint64) *Queries {
 	q.total = min(q.total, n)
+	return q
+}
+
+// Filter makes q skip the queries that keep rejects. keep must accept some of them. Filter returns q.
+func (q *Queries) Filter(keep func(Query) bool) *Queries {
+	q.keep = keep
 	return q
 }
 
@@ -60,6 +68,14 @@ func (q *Queries) Source() *Source {
 
 // Next returns the next query.
 func (s *Source) Next() Query {
+	for {
+		if q := s.draw(); s.keep == nil || s.keep(q) {
+			return q
+		}
+	}
+}
+
+func (s *Source) draw() Query {
 	var index uint64
 	if s.zipf != nil {
 		index = s.zipf.Uint64()

@@ -10,7 +10,9 @@ type Interval struct {
 	// End is when the interval ended, in seconds after the start of the run.
 	End       float64 `json:"end_seconds"`
 	PerSecond float64 `json:"per_second"`
-	// Max is the highest latency of the responses in the interval, in microseconds.
+	// P99 and Max describe the latency of the responses in the interval, in microseconds. P99 may be up to
+	// 3 % too high.
+	P99 int64 `json:"p99_us"`
 	Max int64 `json:"max_us"`
 }
 
@@ -28,7 +30,10 @@ const minStall = 50 * time.Millisecond
 type timeline struct {
 	start    time.Time
 	interval time.Duration
-	buckets  [100]struct{ completed, maxLatency atomic.Int64 }
+	buckets  [100]struct {
+		responses  progressMeter
+		maxLatency atomic.Int64
+	}
 	progress progressMeter
 	last     atomic.Int64          // time of the last response, in nanoseconds after start
 	stall    atomic.Pointer[Stall] // the longest stall so far
@@ -45,7 +50,7 @@ func (t *timeline) record(due time.Time, latency time.Duration) {
 	t.progress.record(latency)
 	now := due.Sub(t.start) + latency
 	if i := int(now / t.interval); i < len(t.buckets) {
-		t.buckets[i].completed.Add(1)
+		t.buckets[i].responses.record(latency)
 		storeMax(&t.buckets[i].maxLatency, latency.Microseconds())
 	}
 	// Check whether this response ends a stall. The gap began at the previous response or when this request
@@ -57,14 +62,16 @@ func (t *timeline) record(due time.Time, latency time.Duration) {
 	}
 }
 
-// intervals returns the complete intervals of a run.
+// intervals returns the complete intervals of a run. It empties the buckets, so call it only once.
 func (t *timeline) intervals(took time.Duration) []Interval {
 	all := make([]Interval, min(int(took/t.interval), len(t.buckets)))
 	for i := range all {
 		b := &t.buckets[i]
+		responses := b.responses.take(t.interval)
 		all[i] = Interval{
 			End:       (time.Duration(i+1) * t.interval).Seconds(),
-			PerSecond: float64(b.completed.Load()) / t.interval.Seconds(),
+			PerSecond: responses.PerSecond,
+			P99:       min(responses.P99, b.maxLatency.Load()),
 			Max:       b.maxLatency.Load(),
 		}
 	}

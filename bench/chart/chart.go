@@ -90,9 +90,10 @@ func (c Chart) SVG() string {
 	}
 	b.text((left+width-right)/2, height-bottom+34, "middle", c.X.Label)
 	b.text(12, top-14, "start", c.Y.Label)
-	for _, m := range c.X.Marks {
+	for i, m := range c.X.Marks {
 		b.mark(x(m.At), top, x(m.At), height-bottom)
-		b.text(x(m.At)-5, top+14, "end", m.Text)
+		// Stagger the labels, so that those of nearby marks do not overlap.
+		b.text(x(m.At)-5, top+14*float64(1+i%3), "end", m.Text)
 	}
 	for _, m := range c.Y.Marks {
 		b.mark(left, y(m.At), width-right, y(m.At))

@@ -25,9 +25,10 @@ func (m *matchup) markdown(s setting) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s, %s tuples, %d callers, %d rounds of %s, alternating between servers. The same client calls both servers.\n"+
 		"For every result, a sample of the responses matched the reference evaluator. The repeating rows reuse %d previously sent checks.\n"+
+		"Configurations with long-lived caches first warm up for %g s, with checks that the unique rows never send.\n"+
 		"Each cell shows requests per second / p99 latency / server and database CPU time per request. The other server's best throughput is in bold.\n"+
 		"A dash replaces the p99 if there were too few requests. %s\n\n",
-		m.versions, numfmt.Thousands(float64(s.peerTuples)), matchupCallers, s.rounds, s.duration, repeatedQueries, m.rival.expiry)
+		m.versions, numfmt.Thousands(float64(s.peerTuples)), matchupCallers, s.rounds, s.duration, repeatedQueries, s.cacheWarmUp.Seconds(), m.rival.expiry)
 	fmt.Fprintf(&b, "| | %s |\n|---|%s\n", strings.Join(names, " | "), strings.Repeat("---:|", len(names)))
 	for _, r := range m.rows {
 		b.WriteString(m.line(&r) + "\n")

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"debug/buildinfo"
 	"errors"
 	"fmt"
 	"io"
@@ -25,6 +26,10 @@ type setting struct {
 	sizes    []int
 	duration time.Duration
 	rounds   int
+	// cacheWarmUp is the warm-up time of each rival configuration that has long-lived caches.
+	cacheWarmUp time.Duration
+	// productionRun is the length of the production-like run.
+	productionRun time.Duration
 	// agreed is the number of checks on which the systems must agree before they are measured.
 	agreed int
 	// isChecksOnly leaves lists and writes out of the comparisons with other servers.
@@ -34,20 +39,23 @@ type setting struct {
 	commits int
 }
 
-// settings maps the values of --setting to their settings. On two cores, "full" takes about 50
-// minutes and "short" a quarter of that. "smoke" only shows that everything runs.
+// settings maps the values of --setting to their settings. On two cores, "full" takes about 80
+// minutes and "short" about 20. "smoke" only shows that everything runs.
 var settings = map[string]setting{
 	"full": {
 		peerTuples: 100_000, tuples: 1_000_000, sizes: []int{1e5, 1e6, 1e7, 5e7},
 		duration: 2 * time.Second, rounds: 3, agreed: 100, commits: 500,
+		cacheWarmUp: time.Minute, productionRun: fullProductionRun,
 	},
 	"short": {
 		peerTuples: 20_000, tuples: 1_000_000, sizes: []int{1e5, 1e6, 1e7},
 		duration: time.Second, rounds: 3, agreed: 16, commits: 200, isChecksOnly: true,
+		cacheWarmUp: 4 * time.Second, productionRun: 30 * time.Second,
 	},
 	"smoke": {
 		peerTuples: 2000, tuples: 2000, sizes: []int{2000, 20_000},
 		duration: 200 * time.Millisecond, rounds: 1, agreed: 4, commits: 10,
+		cacheWarmUp: time.Second, productionRun: 2 * time.Second,
 	},
 }
 
@@ -146,6 +154,9 @@ func sectionNames(all []section) (names []string) {
 // origin describes the conditions of a measurement that begins now.
 func (p *publisher) origin(ctx context.Context) string {
 	commit := pseudoVersion.ReplaceAllString(strings.TrimPrefix(versionOf(ctx, p.options.spawn), "pemba "), "")
+	if build, err := buildinfo.ReadFile(p.options.spawn); err == nil {
+		commit += ", built with Go " + strings.TrimPrefix(build.GoVersion, "go")
+	}
 	m := bench.ThisMachine()
 	return fmt.Sprintf("Commit %s, measured on %s with `make bench-results SETTING=%s`.\nClient, servers and database share %d cores (%s) and %.0f GiB.\n",
 		commit, time.Now().UTC().Format(time.DateOnly), p.options.setting, m.CPUs, m.CPU, float64(m.MemoryMB)/1024)

@@ -75,3 +75,53 @@ func TestMeter_BoundsTheTimeOfASlowSystem(t *testing.T) {
 		})
 	}
 }
+
+// recordingBackend reports each check to onCheck.
+type recordingBackend struct {
+	slowBackend
+	onCheck func(bench.Query)
+}
+
+func (r recordingBackend) clients() []bench.Client { return []bench.Client{r} }
+
+func (r recordingBackend) Check(q bench.Query) func(context.Context) (bool, error) {
+	return func(ctx context.Context) (bool, error) {
+		r.onCheck(q)
+		return r.slowBackend.Check(q)(ctx)
+	}
+}
+
+func TestMeter_NeverWarmsUpWithTheUniqueChecks(t *testing.T) {
+	for _, workload := range bench.Workloads {
+		population, err := bench.Plan{Workload: workload, Tuples: bench.MinTuples}.Population()
+		if err != nil {
+			t.Fatal(err)
+		}
+		synctest.Test(t, func(t *testing.T) {
+			start := time.Now()
+			warmed := map[bench.Query]bool{}
+			var measured, repeated int
+			// The delay does not divide a minute, so no check starts just as the warm-up ends.
+			rival := recordingBackend{slowBackend{delay: 7 * time.Millisecond}, func(q bench.Query) {
+				if time.Since(start) < time.Minute {
+					warmed[q] = true
+					return
+				}
+				measured++
+				if warmed[q] {
+					repeated++
+				}
+			}}
+			m := meter{
+				population: population, systems: []*system{{name: "rival", backend: rival}}, duration: 2 * time.Second, rounds: 3,
+				timeout: rivalTimeout, warmUps: map[string]time.Duration{"rival": settings["full"].cacheWarmUp},
+			}
+			if _, err := m.measureAll(t.Context(), point{Op: bench.Check, Callers: 1}); err != nil {
+				t.Fatal(err)
+			}
+			if measured == 0 || repeated > 0 {
+				t.Errorf("%s: got %d checks after one minute, %d of them from the warm-up; want only new checks", workload, measured, repeated)
+			}
+		})
+	}
+}

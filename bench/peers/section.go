@@ -26,12 +26,12 @@ type section struct {
 // sections lists all published measurements, in the order of the results page. To publish another
 // measurement, add an entry.
 var sections = []section{
+	{"production", "Production-like run", measureProduction},
 	{"openfga", results.ComparisonTitle + "OpenFGA", openFGARival.measure},
 	{"spicedb", results.ComparisonTitle + "SpiceDB", spiceDBRival.measure},
 	{"checks", "Uncached check throughput", commands(
 		command{"ROUNDS --cache-size 0 --op check,merged", []quoted{
-			{"rate", bench.Check, rate, "checks per second from 64 callers, one per request"},
-			{"p50", bench.Check, medianLatency, "the median latency at that throughput"},
+			{"rate", bench.Check, rate, "checks per second from 64 callers in a closed loop, one per request"},
 			{"merged-rate", bench.Merged, rate, "checks per second through the Go client, which merges them"},
 		}},
 		command{"ROUNDS --cache-size 0 --op check --rate 5000", []quoted{

@@ -28,6 +28,8 @@ type Section struct {
 	Origin string
 	// Excerpt is the part of the section that other pages may embed, together with Origin. It may be empty.
 	Excerpt string
+	// Chart is an optional SVG drawing, which Merge saves next to the page.
+	Chart   string
 	Text    string
 	Figures []Figure
 }
@@ -43,6 +45,9 @@ func (s Section) Markdown() string {
 	parts := []string{s.Origin}
 	if s.Excerpt != "" {
 		parts[0] = fmt.Sprintf(excerptStart, s.Name) + s.Excerpt + "\n" + s.Origin + excerptEnd
+	}
+	if s.Chart != "" {
+		parts = append(parts, fmt.Sprintf("![Chart: %s](%s.svg)\n", s.Title, s.Name))
 	}
 	if s.Text != "" {
 		parts = append(parts, s.Text)
@@ -63,6 +68,11 @@ func Merge(root string, s Section, titles []string) error {
 	sections, err := readSections(root)
 	if err != nil {
 		return err
+	}
+	if s.Chart != "" {
+		if err := os.WriteFile(filepath.Join(root, filepath.Dir(page), s.Name+".svg"), []byte(s.Chart), 0o644); err != nil {
+			return err
+		}
 	}
 	sections[s.Title] = s.Markdown()
 	text := header

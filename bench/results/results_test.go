@@ -24,6 +24,7 @@ func TestMerge_KeepsOtherSectionsAndPagesFollow(t *testing.T) {
 	}
 	merge := func(name, title, value string) {
 		s := Section{Name: name, Title: title, Origin: "Today.\n", Excerpt: "![" + value + "](../../docs/a.svg)\n", Figures: []Figure{{"time", value, "p50"}}}
+		s.Chart = value
 		harness.NoError(t, Merge(root, s, []string{"Checks", "Durable writes"}))
 	}
 	merge("checks", "Checks", "1 ms")
@@ -33,6 +34,9 @@ func TestMerge_KeepsOtherSectionsAndPagesFollow(t *testing.T) {
 	merge("writes", "Durable writes", "5 ms")
 	harness.NoError(t, UpdatePages(root))
 	merge("checks", "Checks", "2 ms")
+	if got := harness.ReadFile(t, filepath.Join(root, "bench/results/checks.svg")); got != "2 ms" {
+		t.Errorf("got the chart %q, want the one of the last measurement", got)
+	}
 	stale, err := Stale(root)
 	harness.NoError(t, err)
 	want := `A check takes [2 ms](../bench/results/latest.md#checks "checks.time"), ` +
