@@ -162,7 +162,7 @@ func caption(comparisons []comparison) string {
 	}
 	return fmt.Sprintf("%s, each in the fastest configuration that we tried; %s.\n"+
 		"pemba served the same requests through each server's API, and its lower result is shown. Requests time out after 15 seconds.\n"+
-		"The other servers answer repeated checks from their caches. pemba evaluates nearly all of them again, because most are too cheap to cache.\n%s",
+		"The other servers answer repeated checks from their caches. pemba caches only expensive checks. We wrote the workloads.\n%s",
 		strings.Join(versions, " and "), strings.Join(slices.Compact(loads), " and "), strings.Join(slices.Compact(origins), ""))
 }
 
