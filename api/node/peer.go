@@ -14,7 +14,8 @@ import (
 
 // peer is the client for another member.
 type peer struct {
-	// client sends its calls over a namedConn.
+	conn namedConn
+	// client sends its calls over conn.
 	client nodev1.NodeServiceClient
 }
 
@@ -30,7 +31,7 @@ func unwrapFailure(err error) error {
 }
 
 func (p *peer) ReadIndex(ctx context.Context, caller cluster.TermReport) (uint64, error) {
-	reply, err := p.client.ReadIndex(ctx, &nodev1.ReadIndexRequest{Caller: termReportOut(caller)})
+	reply, err := p.conn.peers.readIndexStreams.call(ctx, p.conn, p.client.ReadIndex, &nodev1.ReadIndexRequest{Caller: termReportOut(caller)})
 	return reply.GetRevision(), err
 }
 
@@ -45,7 +46,7 @@ func (p *peer) AwaitedCommands(ctx context.Context, batchID uint64) ([]bool, err
 }
 
 func (p *peer) Term(ctx context.Context) (cluster.TermReport, error) {
-	reply, err := p.client.Term(ctx, &nodev1.TermRequest{})
+	reply, err := p.conn.peers.termStreams.call(ctx, p.conn, p.client.Term, &nodev1.TermRequest{})
 	return termReportIn(reply.GetReport()), err
 }
 

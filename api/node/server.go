@@ -19,6 +19,8 @@ import (
 type server struct {
 	nodev1.UnimplementedNodeServiceServer
 	service *cluster.Service
+	// closing is closed when the node stops serving.
+	closing <-chan struct{}
 }
 
 // maxPendingBatches limits how many batches on one stream may be waiting for their results.
@@ -72,24 +74,30 @@ func sendResults(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.P
 	return err
 }
 
-// attachFailure is a server interceptor that converts the error of a unary method to a gRPC status with a
-// Failure in its details.
+// attachFailure is a server interceptor that applies wrapFailure to the error of a unary method.
 func attachFailure(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	reply, err := handle(ctx, request)
-	if err == nil {
-		return reply, nil
+	if err != nil {
+		return nil, wrapFailure(err)
 	}
+	return reply, nil
+}
+
+// wrapFailure converts err to a gRPC status with a Failure in its details.
+func wrapFailure(err error) error {
 	f := cluster.FailureOf(err)
 	st, attachErr := status.New(codes.FailedPrecondition, f.Message).WithDetails(failureOut(f))
 	if attachErr != nil {
-		return nil, status.Error(codes.Unknown, f.Message)
+		return status.Error(codes.Unknown, f.Message)
 	}
-	return nil, st.Err()
+	return st.Err()
 }
 
-func (s *server) ReadIndex(ctx context.Context, r *nodev1.ReadIndexRequest) (*nodev1.ReadIndexResponse, error) {
-	rev, err := s.service.ReadIndex(ctx, termReportIn(r.GetCaller()))
-	return &nodev1.ReadIndexResponse{Revision: rev}, err
+func (s *server) ReadIndex(stream nodev1.NodeService_ReadIndexServer) error {
+	return serveCalls(stream, s.closing, func(r *nodev1.ReadIndexRequest) (*nodev1.ReadIndexResponse, error) {
+		rev, err := s.service.ReadIndex(stream.Context(), termReportIn(r.GetCaller()))
+		return &nodev1.ReadIndexResponse{Revision: rev}, err
+	})
 }
 
 func (s *server) Timestamp(context.Context, *nodev1.TimestampRequest) (*nodev1.TimestampResponse, error) {
@@ -100,8 +108,10 @@ func (s *server) AwaitedCommands(_ context.Context, r *nodev1.AwaitedCommandsReq
 	return &nodev1.AwaitedCommandsResponse{Awaited: s.service.AwaitedCommands(r.GetGroupId())}, nil
 }
 
-func (s *server) Term(context.Context, *nodev1.TermRequest) (*nodev1.TermResponse, error) {
-	return &nodev1.TermResponse{Report: termReportOut(s.service.Term())}, nil
+func (s *server) Term(stream nodev1.NodeService_TermServer) error {
+	return serveCalls(stream, s.closing, func(*nodev1.TermRequest) (*nodev1.TermResponse, error) {
+		return &nodev1.TermResponse{Report: termReportOut(s.service.Term())}, nil
+	})
 }
 
 func (s *server) Discover(context.Context, *nodev1.DiscoverRequest) (*nodev1.DiscoverResponse, error) {

@@ -9,7 +9,7 @@ import (
 // Protocol is the version of the messages between nodes. Nodes with different protocol versions reject each
 // other, so increasing it breaks rolling upgrades. To change messages, log entries or snapshots, add a
 // feature level instead.
-const Protocol = 9
+const Protocol = 10
 
 // CheckProtocol checks that another node's protocol version equals Protocol. A missing version (0) is treated
 // as 1. The error wraps store.ErrOlderVersion or store.ErrNewerVersion.

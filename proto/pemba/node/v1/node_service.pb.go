@@ -2506,13 +2506,13 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x11ReadAuditResponse\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
-	"\x05lines\x18\x03 \x01(\fR\x05lines2\xf9\b\n" +
+	"\x05lines\x18\x03 \x01(\fR\x05lines2\x81\t\n" +
 	"\vNodeService\x12L\n" +
 	"\aPropose\x12\x1d.pemba.node.v1.ProposeRequest\x1a\x1e.pemba.node.v1.ProposeResponse(\x010\x01\x12N\n" +
 	"\tTimestamp\x12\x1f.pemba.node.v1.TimestampRequest\x1a .pemba.node.v1.TimestampResponse\x12`\n" +
-	"\x0fAwaitedCommands\x12%.pemba.node.v1.AwaitedCommandsRequest\x1a&.pemba.node.v1.AwaitedCommandsResponse\x12N\n" +
-	"\tReadIndex\x12\x1f.pemba.node.v1.ReadIndexRequest\x1a .pemba.node.v1.ReadIndexResponse\x12?\n" +
-	"\x04Term\x12\x1a.pemba.node.v1.TermRequest\x1a\x1b.pemba.node.v1.TermResponse\x12K\n" +
+	"\x0fAwaitedCommands\x12%.pemba.node.v1.AwaitedCommandsRequest\x1a&.pemba.node.v1.AwaitedCommandsResponse\x12R\n" +
+	"\tReadIndex\x12\x1f.pemba.node.v1.ReadIndexRequest\x1a .pemba.node.v1.ReadIndexResponse(\x010\x01\x12C\n" +
+	"\x04Term\x12\x1a.pemba.node.v1.TermRequest\x1a\x1b.pemba.node.v1.TermResponse(\x010\x01\x12K\n" +
 	"\bDiscover\x12\x1e.pemba.node.v1.DiscoverRequest\x1a\x1f.pemba.node.v1.DiscoverResponse\x12H\n" +
 	"\aPromise\x12\x1d.pemba.node.v1.PromiseRequest\x1a\x1e.pemba.node.v1.PromiseResponse\x12?\n" +
 	"\x04Join\x12\x1a.pemba.node.v1.JoinRequest\x1a\x1b.pemba.node.v1.JoinResponse\x12H\n" +

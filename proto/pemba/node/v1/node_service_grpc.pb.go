@@ -54,12 +54,12 @@ type NodeServiceClient interface {
 	Timestamp(ctx context.Context, in *TimestampRequest, opts ...grpc.CallOption) (*TimestampResponse, error)
 	// AwaitedCommands asks the sender of a late group which of its callers are still waiting.
 	AwaitedCommands(ctx context.Context, in *AwaitedCommandsRequest, opts ...grpc.CallOption) (*AwaitedCommandsResponse, error)
-	// ReadIndex returns a revision that reflects every write acknowledged before the call. Only a
-	// leader answers it.
-	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
-	// Term returns the current Raft term of the node. A leader uses it to confirm that it still
-	// leads.
-	Term(ctx context.Context, in *TermRequest, opts ...grpc.CallOption) (*TermResponse, error)
+	// ReadIndex responds to each request with a revision that reflects every write acknowledged
+	// before that request. Only a leader answers it. An error ends the stream.
+	ReadIndex(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadIndexRequest, ReadIndexResponse], error)
+	// Term responds to each request with the node's current Raft term. A leader uses it to confirm
+	// that it still leads.
+	Term(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TermRequest, TermResponse], error)
 	// Discover identifies the node.
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
 	// Promise asks a fresh node to commit itself to bootstrapping a cluster.
@@ -123,25 +123,31 @@ func (c *nodeServiceClient) AwaitedCommands(ctx context.Context, in *AwaitedComm
 	return out, nil
 }
 
-func (c *nodeServiceClient) ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error) {
+func (c *nodeServiceClient) ReadIndex(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReadIndexRequest, ReadIndexResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(ReadIndexResponse)
-	err := c.cc.Invoke(ctx, NodeService_ReadIndex_FullMethodName, in, out, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &NodeService_ServiceDesc.Streams[1], NodeService_ReadIndex_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	x := &grpc.GenericClientStream[ReadIndexRequest, ReadIndexResponse]{ClientStream: stream}
+	return x, nil
 }
 
-func (c *nodeServiceClient) Term(ctx context.Context, in *TermRequest, opts ...grpc.CallOption) (*TermResponse, error) {
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type NodeService_ReadIndexClient = grpc.BidiStreamingClient[ReadIndexRequest, ReadIndexResponse]
+
+func (c *nodeServiceClient) Term(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TermRequest, TermResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(TermResponse)
-	err := c.cc.Invoke(ctx, NodeService_Term_FullMethodName, in, out, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &NodeService_ServiceDesc.Streams[2], NodeService_Term_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	x := &grpc.GenericClientStream[TermRequest, TermResponse]{ClientStream: stream}
+	return x, nil
 }
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type NodeService_TermClient = grpc.BidiStreamingClient[TermRequest, TermResponse]
 
 func (c *nodeServiceClient) Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
@@ -261,12 +267,12 @@ type NodeServiceServer interface {
 	Timestamp(context.Context, *TimestampRequest) (*TimestampResponse, error)
 	// AwaitedCommands asks the sender of a late group which of its callers are still waiting.
 	AwaitedCommands(context.Context, *AwaitedCommandsRequest) (*AwaitedCommandsResponse, error)
-	// ReadIndex returns a revision that reflects every write acknowledged before the call. Only a
-	// leader answers it.
-	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
-	// Term returns the current Raft term of the node. A leader uses it to confirm that it still
-	// leads.
-	Term(context.Context, *TermRequest) (*TermResponse, error)
+	// ReadIndex responds to each request with a revision that reflects every write acknowledged
+	// before that request. Only a leader answers it. An error ends the stream.
+	ReadIndex(grpc.BidiStreamingServer[ReadIndexRequest, ReadIndexResponse]) error
+	// Term responds to each request with the node's current Raft term. A leader uses it to confirm
+	// that it still leads.
+	Term(grpc.BidiStreamingServer[TermRequest, TermResponse]) error
 	// Discover identifies the node.
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
 	// Promise asks a fresh node to commit itself to bootstrapping a cluster.
@@ -306,11 +312,11 @@ func (UnimplementedNodeServiceServer) Timestamp(context.Context, *TimestampReque
 func (UnimplementedNodeServiceServer) AwaitedCommands(context.Context, *AwaitedCommandsRequest) (*AwaitedCommandsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AwaitedCommands not implemented")
 }
-func (UnimplementedNodeServiceServer) ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method ReadIndex not implemented")
+func (UnimplementedNodeServiceServer) ReadIndex(grpc.BidiStreamingServer[ReadIndexRequest, ReadIndexResponse]) error {
+	return status.Error(codes.Unimplemented, "method ReadIndex not implemented")
 }
-func (UnimplementedNodeServiceServer) Term(context.Context, *TermRequest) (*TermResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Term not implemented")
+func (UnimplementedNodeServiceServer) Term(grpc.BidiStreamingServer[TermRequest, TermResponse]) error {
+	return status.Error(codes.Unimplemented, "method Term not implemented")
 }
 func (UnimplementedNodeServiceServer) Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Discover not implemented")
@@ -406,41 +412,19 @@ func _NodeService_AwaitedCommands_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
-func _NodeService_ReadIndex_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(ReadIndexRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(NodeServiceServer).ReadIndex(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: NodeService_ReadIndex_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(NodeServiceServer).ReadIndex(ctx, req.(*ReadIndexRequest))
-	}
-	return interceptor(ctx, in, info, handler)
+func _NodeService_ReadIndex_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(NodeServiceServer).ReadIndex(&grpc.GenericServerStream[ReadIndexRequest, ReadIndexResponse]{ServerStream: stream})
 }
 
-func _NodeService_Term_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(TermRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(NodeServiceServer).Term(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: NodeService_Term_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(NodeServiceServer).Term(ctx, req.(*TermRequest))
-	}
-	return interceptor(ctx, in, info, handler)
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type NodeService_ReadIndexServer = grpc.BidiStreamingServer[ReadIndexRequest, ReadIndexResponse]
+
+func _NodeService_Term_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(NodeServiceServer).Term(&grpc.GenericServerStream[TermRequest, TermResponse]{ServerStream: stream})
 }
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type NodeService_TermServer = grpc.BidiStreamingServer[TermRequest, TermResponse]
 
 func _NodeService_Discover_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DiscoverRequest)
@@ -638,14 +622,6 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _NodeService_AwaitedCommands_Handler,
 		},
 		{
-			MethodName: "ReadIndex",
-			Handler:    _NodeService_ReadIndex_Handler,
-		},
-		{
-			MethodName: "Term",
-			Handler:    _NodeService_Term_Handler,
-		},
-		{
 			MethodName: "Discover",
 			Handler:    _NodeService_Discover_Handler,
 		},
@@ -690,6 +666,18 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Propose",
 			Handler:       _NodeService_Propose_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "ReadIndex",
+			Handler:       _NodeService_ReadIndex_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Term",
+			Handler:       _NodeService_Term_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},
