@@ -104,6 +104,47 @@ func TestPropose_ConcurrentWritersShareEntries(t *testing.T) {
 	})
 }
 
+func TestPropose_SoleVoterSendsASecondBatchOnlyIfItIsFull(t *testing.T) {
+	large := func(c *store.Command) {
+		c.Updates[0].Tuple.Caveat, c.Updates[0].Tuple.Context = "large", fmt.Sprintf(`{"a":%q}`, strings.Repeat("x", 60_000))
+	}
+	for name, tc := range map[string]struct {
+		change func(*store.Command)
+		full   int
+	}{
+		"small": {func(*store.Command) {}, 128},
+		"large": {large, 5},
+		"metadata": {func(c *store.Command) {
+			c.Records = []store.RecordUpdate{{Key: store.MetadataRecord, Value: []byte("{}")}}
+		}, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			n, g := gated(t, nil)
+			synctest.Wait()
+			open := g.block()
+			var wg sync.WaitGroup
+			for i := range tc.full + 1 {
+				c := write(i)
+				tc.change(&c)
+				wg.Go(func() { propose(t, n, c) })
+				synctest.Wait()
+				n.proposer.mu.Lock()
+				if got, want := len(n.proposer.sent), 1+i/tc.full; got != want {
+					t.Errorf("%s: got %d batches in flight after %d commands, want %d", name, got, i+1, want)
+				}
+				n.proposer.mu.Unlock()
+			}
+			start := time.Now()
+			open()
+			wg.Wait()
+			if took := time.Since(start); took > 0 {
+				t.Errorf("%s: the remaining commands waited for %v, want no delay", name, took)
+			}
+			closed(t, n)
+		})
+	}
+}
+
 // The deletions of one revision must be limited even if the commands are small. A small command can
 // delete many tuples, or tuples with large contexts.
 func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
@@ -198,13 +239,13 @@ func TestPropose_CanceledCaller(t *testing.T) {
 		var wg sync.WaitGroup
 		for i := range errs {
 			wg.Go(func() { _, errs[i] = n.Propose(ctx, write(i)) })
-			synctest.Wait() // maxInFlight batches of one command each are in flight, and the queue grows
+			synctest.Wait() // the first command is in flight, and the queue grows
 		}
 		leave(why)
 		wg.Wait()
 		for i, err := range errs {
 			want := ErrNotProposed
-			if i < maxInFlight {
+			if i == 0 {
 				want = ErrUnknownOutcome
 			}
 			if !errors.Is(err, want) || !errors.Is(err, why) {
@@ -214,7 +255,7 @@ func TestPropose_CanceledCaller(t *testing.T) {
 		open()
 		propose(t, n, write(9))
 		for i := range errs {
-			if got, want := has(t, n, i), i < maxInFlight; got != want {
+			if got, want := has(t, n, i), i == 0; got != want {
 				t.Errorf("write %d happened: %v, want %v", i, got, want)
 			}
 		}
@@ -252,7 +293,7 @@ func TestPropose_RejectsWhenTheQueueIsFull(t *testing.T) {
 		n.QueueBudget().Limit = 3 * queue.CommandOverhead
 		open := g.block()
 		var wg sync.WaitGroup
-		for i := range maxInFlight + 2 {
+		for i := range 3 {
 			wg.Go(func() { propose(t, n, write(i)) })
 			synctest.Wait()
 		}
