@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -111,6 +112,31 @@ func TestSnapshot_TakenAfterBytesOfLog(t *testing.T) {
 		}
 		propose(t, n, write(i))
 	}
+}
+
+func TestSnapshot_VotersTakeThemAtDifferentEntries(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		const threshold = 100_000
+		ids := l.startThree(t, func(c *Config) { c.SnapshotBytes = threshold })
+		leader := l.nodes[l.leaderOf(t, ids...)]
+		// sizes holds the size of each node's log just before its first snapshot.
+		sizes := make([]int64, len(ids))
+		for i, isWaiting := 0, true; isWaiting; i++ {
+			propose(t, leader.Node, write(i))
+			synctest.Wait()
+			isWaiting = false
+			for k, id := range ids {
+				if n := l.nodes[id]; n.Status().SnapshotIndex == 0 && sizes[k] <= threshold {
+					sizes[k] = n.disk.Log.BytesSinceSnapshot()
+					isWaiting = true
+				}
+			}
+		}
+		slices.Sort(sizes)
+		if gap := min(sizes[1]-sizes[0], sizes[2]-sizes[1]); sizes[0] < threshold*3/4 || sizes[2] > threshold || gap < threshold/25 {
+			t.Errorf("got snapshots after %v bytes, want them spread over the last quarter of %d", sizes, threshold)
+		}
+	})
 }
 
 func TestSnapshot_TwoStoresOnOneLogAgree(t *testing.T) {
