@@ -11,6 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/commitlog"
+	"github.com/pemba-authz/pemba/proto/virtualnet"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
@@ -142,6 +143,61 @@ func TestImport_BatchesHaveTheCorrelationID(t *testing.T) {
 	}
 	if got := <-node.ids; got != "order-4711" {
 		t.Errorf("got the correlation ID %q, want order-4711", got)
+	}
+}
+
+// A slowCommitter is a node that reports the outcome of each submitted command after a delay.
+type slowCommitter struct {
+	Node
+	delay time.Duration
+}
+
+type slowPending struct {
+	commitlog.Pending
+	due <-chan time.Time
+}
+
+func (n slowCommitter) Submit(ctx context.Context, c store.Command) (commitlog.Pending, error) {
+	p, err := n.Node.Submit(ctx, c)
+	return slowPending{p, time.After(n.delay)}, err
+}
+
+func (p slowPending) Wait(ctx context.Context) (store.Outcome, error) {
+	<-p.due
+	return p.Pending.Wait(ctx)
+}
+
+func TestImport_YieldsOnlyToRecentChecksOnASmallNode(t *testing.T) {
+	const quick, slow, maxYield = maxYieldPerTuple, time.Millisecond, 5 * maxYieldPerTuple
+	for name, c := range map[string]struct {
+		hasCheck, hasSpareCPU bool
+		// pause is the time between the check and the three batches, which should take the wanted time.
+		commit, pause, want time.Duration
+	}{
+		"no check":     {commit: quick, want: quick},
+		"recent check": {hasCheck: true, commit: quick, pause: time.Second / 2, want: 3 * quick},
+		"old check":    {hasCheck: true, commit: quick, pause: 2 * time.Second, want: quick},
+		"spare CPU":    {hasCheck: true, hasSpareCPU: true, commit: quick, want: quick},
+		"slow commits": {hasCheck: true, commit: slow, want: slow + 2*maxYield},
+	} {
+		virtualnet.InVirtualTime(t, func(t *testing.T) {
+			w := newWorld(t)
+			w.Service = New(slowCommitter{w.cluster, c.commit}, w.checker, Options{})
+			i := harness.Must(w.Import(t.Context(), ann, w.name, ImportRequest{}))
+			i.hasSpareCPU = c.hasSpareCPU
+			if c.hasCheck {
+				w.decide(newCheckRequest("doc:1", "viewer", "user:1"))
+			}
+			if err := i.Add(t.Context(), 5, batchTuples(t, 1, 5)); err != nil {
+				t.Fatal(err)
+			}
+			harness.Must(i.Next(t.Context()))
+			<-time.After(c.pause)
+			start := time.Now()
+			if err := feed(t.Context(), t, i, 2, 4); err != nil || time.Since(start) != c.want {
+				t.Errorf("%s: three batches took %v and returned %v, want %v", name, time.Since(start), err, c.want)
+			}
+		})
 	}
 }
 
