@@ -54,7 +54,8 @@ const (
 
 	fgaCaches = "--check-cache-limit 1000000 --check-query-cache-enabled --check-query-cache-ttl 10m --check-iterator-cache-enabled " +
 		"--check-iterator-cache-ttl 10m --list-objects-iterator-cache-enabled --list-objects-iterator-cache-ttl 10m"
-	spiceCaches = "--datastore-revision-quantization-interval 1h"
+	// SpiceDB's caches go cold whenever the clock reaches a multiple of this interval, which must be less than a day.
+	spiceCaches = "--datastore-revision-quantization-interval 12h"
 )
 
 // Both rivals are configured to allow long lists, to keep database connections open, and not to contact other
@@ -112,7 +113,7 @@ var (
 		share: func(first, other backend) {
 			other.(*spiceDB).lastWrite = first.(*spiceDB).lastWrite // r.open created both backends
 		},
-		notes: "SpiceDB's caches are keyed by revision. With long caches, results can be an hour stale. By default, the revision changes every five\n" +
+		notes: "SpiceDB's caches are keyed by revision. With long caches, results can be 12 hours stale. By default, the revision changes every five\n" +
 			"seconds. Every round would start with cold caches, so the repeating rows skip that configuration.",
 		expiry: "The `teams` memberships have expiration times on both servers.",
 	}
