@@ -109,6 +109,9 @@ func (p *publisher) runCommands(ctx context.Context, s *results.Section, servers
 		if err != nil {
 			return err
 		}
+		if report.Capacity != nil && report.Capacity.Rate == 0 {
+			return fmt.Errorf("no rate met the latency target; use an idle machine:\n%s", output)
+		}
 		outputs = append(outputs, "```\n"+output+"```\n")
 		for _, f := range c.figures {
 			var best bench.Series
