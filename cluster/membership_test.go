@@ -197,6 +197,40 @@ func testRemovedNodeStops(t *testing.T, missesConfiguration bool) {
 	})
 }
 
+// A node can be elected after its removal was recorded. With two voters, the other node cannot take over without its vote.
+func TestRemove_IsCanceledIfTheNodeIsElected(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		victim := l.leaderOf(t, ids...)
+		n, others := l.nodes[victim], followers(victim, ids)
+		eventually(t, "the node has announced itself", n.joiner.announced.Load)
+		if err := n.RemoveNode(t.Context(), others[1], true); err != nil {
+			t.Fatal(err)
+		}
+		l.kill(others[1])
+		n.membership.lock <- struct{}{}
+		r, _, err := n.memberRecord(victim)
+		r.Removed = true
+		if err := errors.Join(err, n.membership.setMember(victim, &r)); err != nil {
+			t.Fatal(err)
+		}
+		request := n.joiner.joinRequest()
+		_, _, err = n.membership.checkJoin(&request, request.Cluster)
+		n.membership.unlockMembership()
+		wantRejection(t, err, joinRejected, "is being removed") // This reason does not stop the node.
+		eventually(t, "the removal is canceled", func() bool {
+			r, _, err := n.memberRecord(victim)
+			return err == nil && !r.Removed
+		})
+		if err := l.nodes[others[0]].RemoveNode(t.Context(), victim, true); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the removed node stops", func() bool { return errors.Is(n.Err(), ErrRemoved) })
+		l.kill(victim)
+		propose(t, l.nodes[others[0]].Node, write(1))
+	})
+}
+
 // If a leader stops during a removal, the ID must remain usable and removable.
 func TestRemove_InterruptedLeavesTheIDFree(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {

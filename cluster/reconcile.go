@@ -49,6 +49,11 @@ func (ms *membership) reconcileMembers() error {
 			return err
 		}
 		switch {
+		case string(m.ID) == ms.cfg.NodeID && r.Removed:
+			// The removal was never reported as successful, and the cluster may now depend on this node.
+			ms.log.Warn("canceling the interrupted removal of this node, because it has become the leader; run \"pemba cluster remove\" again")
+			r.Removed = false
+			return ms.setMember(ms.cfg.NodeID, &r)
 		case string(m.ID) == ms.cfg.NodeID:
 			// The leader never removes itself.
 		case r.Removed:
