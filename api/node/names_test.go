@@ -167,3 +167,26 @@ func TestNames_ConnectionThatReachesAnotherProcessIsRejected(t *testing.T) {
 		t.Errorf("got %+v, %v; want the description of the second node", s, err)
 	}
 }
+
+// headerStream is a server stream that only accepts a header.
+type headerStream struct {
+	grpc.ServerStream
+	ctx context.Context
+}
+
+func (headerStream) SendHeader(metadata.MD) error { return nil }
+func (s headerStream) Context() context.Context   { return s.ctx }
+
+// TestStreams_EndWhenTheNodeJoinsAnotherCluster tests what a namedStream does.
+func TestNames_HandlersGetANamedStream(t *testing.T) {
+	m, p := alone(t)
+	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(nameKey, encodeName(m.name())))
+	var got grpc.ServerStream
+	err := p.admitStream(nil, headerStream{ctx: ctx}, &grpc.StreamServerInfo{}, func(_ any, stream grpc.ServerStream) error {
+		got = stream
+		return nil
+	})
+	if named, ok := got.(namedStream); err != nil || !ok || named.admitted != m.name() {
+		t.Errorf("got a %T and the error %v, want a namedStream for %v", got, err, m.name())
+	}
+}
