@@ -1,6 +1,7 @@
 package terminal
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"os"
@@ -11,7 +12,7 @@ import (
 )
 
 // Capture opens a pseudo-terminal of the given width and passes it to the write function. It returns the
-// output.
+// output. The function must finish all its writes before it returns.
 func Capture(t testing.TB, columns int, write func(terminal *os.File)) string {
 	t.Helper()
 	check := func(err error) {
@@ -30,15 +31,32 @@ func Capture(t testing.TB, columns int, write func(terminal *os.File)) string {
 	check(err)
 	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	check(err)
+	defer terminal.Close()
 	output := make(chan []byte, 1)
-	go func() {
-		// Ignore the error. Linux reports one instead of EOF when a closed terminal has been drained.
-		data, _ := io.ReadAll(screen)
-		output <- data
-	}()
-	func() {
-		defer terminal.Close()
-		write(terminal)
-	}()
-	return strings.ReplaceAll(string(<-output), "\r\n", "\n")
+	go func() { output <- readToMarker(screen) }()
+	write(terminal)
+	if _, err := terminal.WriteString(endMarker); err != nil {
+		t.Fatalf("write to the pseudo-terminal: %v", err)
+	}
+	text, isComplete := strings.CutSuffix(string(<-output), endMarker)
+	if !isComplete {
+		t.Fatalf("reading the pseudo-terminal failed after %q", text)
+	}
+	return strings.ReplaceAll(text, "\r\n", "\n")
+}
+
+// endMarker follows the captured output. Closing the terminal is not a reliable signal, because Linux may
+// report that to the reader before it has delivered the last writes.
+const endMarker = "\x00end of the captured output\x00"
+
+// readToMarker reads up to and including endMarker, or until a read fails.
+func readToMarker(r io.Reader) (data []byte) {
+	buffer := make([]byte, 4096)
+	for {
+		n, err := r.Read(buffer)
+		data = append(data, buffer[:n]...)
+		if err != nil || bytes.HasSuffix(data, []byte(endMarker)) {
+			return data
+		}
+	}
 }
