@@ -231,6 +231,31 @@ func TestRemove_IsCanceledIfTheNodeIsElected(t *testing.T) {
 	})
 }
 
+// Another voter can fail between the start of a removal and its completion.
+func TestRemove_InterruptedIsCompletedOnlyWithAQuorum(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startAndJoin(t)
+		leader := l.nodes[l.leaderOf(t, ids...)].Node
+		others := followers(leader.cfg.NodeID, ids)
+		alive, dead := others[0], others[1]
+		l.kill(dead)
+		for _, id := range []string{alive, dead} {
+			r, _, err := leader.memberRecord(id)
+			r.Removed = true
+			if err := errors.Join(err, leader.membership.setMember(id, &r)); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, "the removal is completed or canceled", func() bool {
+				r, _, err := leader.memberRecord(id)
+				return err == nil && !r.Removed
+			})
+		}
+		want := followers(dead, ids)
+		l.awaitVoters(t, alive, want...)
+		propose(t, leader, write(1))
+	})
+}
+
 // If a leader stops during a removal, the ID must remain usable and removable.
 func TestRemove_InterruptedLeavesTheIDFree(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {

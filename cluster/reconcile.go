@@ -49,11 +49,11 @@ func (ms *membership) reconcileMembers() error {
 			return err
 		}
 		switch {
-		case string(m.ID) == ms.cfg.NodeID && r.Removed:
-			// The removal was never reported as successful, and the cluster may now depend on this node.
-			ms.log.Warn("canceling the interrupted removal of this node, because it has become the leader; run \"pemba cluster remove\" again")
+		case r.Removed && (string(m.ID) == ms.cfg.NodeID || ms.checkQuorumWithout(m, false) != nil):
+			// The removal was never reported as successful, so it is safe to cancel.
+			ms.log.Warn("canceling an interrupted removal, because the member is now the leader or is needed for a quorum; run \"pemba cluster remove\" again", "id", m.ID)
 			r.Removed = false
-			return ms.setMember(ms.cfg.NodeID, &r)
+			return ms.setMember(string(m.ID), &r)
 		case string(m.ID) == ms.cfg.NodeID:
 			// The leader never removes itself.
 		case r.Removed:
