@@ -166,9 +166,6 @@ func (ms *membership) checkJoin(r *JoinRequest, cluster string) (known record, h
 			"move its data directory aside and start it again"}
 	case ms.systemRecord(removedKey+r.Disk) != nil:
 		err = &RejectedError{nodeRemoved, fmt.Sprintf("node %s was removed from the cluster", r.ID), "to add it again, move its data directory aside and start it"}
-	case hasRecord && known.Removed && known.Disk == r.Disk:
-		// The node must not stop yet. It is still in the configuration, so the cluster may need its vote.
-		err = &RejectedError{joinRejected, fmt.Sprintf("node %s is being removed from the cluster", r.ID), "keep it running until it stops by itself"}
 	case hasRecord && known.Disk != r.Disk, !hasRecord && isMember && r.Cluster == "":
 		err = diskMismatchError(r.ID)
 	case r.Level < ms.FeatureLevel():

@@ -208,16 +208,11 @@ func TestRemove_IsCanceledIfTheNodeIsElected(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.kill(others[1])
-		n.membership.lock <- struct{}{}
 		r, _, err := n.memberRecord(victim)
 		r.Removed = true
 		if err := errors.Join(err, n.membership.setMember(victim, &r)); err != nil {
 			t.Fatal(err)
 		}
-		request := n.joiner.joinRequest()
-		_, _, err = n.membership.checkJoin(&request, request.Cluster)
-		n.membership.unlockMembership()
-		wantRejection(t, err, joinRejected, "is being removed") // This reason does not stop the node.
 		eventually(t, "the removal is canceled", func() bool {
 			r, _, err := n.memberRecord(victim)
 			return err == nil && !r.Removed
@@ -232,7 +227,7 @@ func TestRemove_IsCanceledIfTheNodeIsElected(t *testing.T) {
 }
 
 // Another voter can fail between the start of a removal and its completion.
-func TestRemove_InterruptedIsCompletedOnlyWithAQuorum(t *testing.T) {
+func TestRemove_InterruptedIsCanceled(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startAndJoin(t)
 		leader := l.nodes[l.leaderOf(t, ids...)].Node
@@ -245,13 +240,12 @@ func TestRemove_InterruptedIsCompletedOnlyWithAQuorum(t *testing.T) {
 			if err := errors.Join(err, leader.membership.setMember(id, &r)); err != nil {
 				t.Fatal(err)
 			}
-			eventually(t, "the removal is completed or canceled", func() bool {
+			eventually(t, "the removal is canceled", func() bool {
 				r, _, err := leader.memberRecord(id)
 				return err == nil && !r.Removed
 			})
 		}
-		want := followers(dead, ids)
-		l.awaitVoters(t, alive, want...)
+		l.awaitVoters(t, alive, ids...)
 		propose(t, leader, write(1))
 	})
 }
@@ -267,6 +261,7 @@ func TestRemove_InterruptedLeavesTheIDFree(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		leader.membership.lock <- struct{}{}
 		r.Removed = true
 		if err := leader.membership.setMember(victim, &r); err != nil {
 			t.Fatal(err)
@@ -274,6 +269,7 @@ func TestRemove_InterruptedLeavesTheIDFree(t *testing.T) {
 		if err := leader.raft.RemoveServer(raft.ServerID(victim), 0, 0).Error(); err != nil {
 			t.Fatal(err)
 		}
+		leader.membership.unlockMembership()
 		old := l.nodes[victim]
 		<-old.Failed()
 		if !errors.Is(old.Err(), ErrRemoved) {

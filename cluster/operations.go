@@ -123,7 +123,7 @@ func (ms *membership) checkQuorumWithout(m raft.Server, force bool) error {
 }
 
 // remove removes member m in three steps:
-//  1. Mark its record as removed, so that a later leader can complete the removal.
+//  1. Mark its record as removed, so that it cannot rejoin between the next two steps.
 //  2. Take it out of Raft's configuration.
 //  3. Ban its disk from joining again.
 func (ms *membership) remove(m raft.Server, force bool) error {
@@ -138,11 +138,6 @@ func (ms *membership) remove(m raft.Server, force bool) error {
 	if err := ms.setMember(string(m.ID), &r); err != nil {
 		return err
 	}
-	return ms.finishRemoval(m, r)
-}
-
-// finishRemoval takes m out of Raft's configuration and bans its disk. r is the member's record.
-func (ms *membership) finishRemoval(m raft.Server, r record) error {
 	ms.log.Info("removing a member", "id", m.ID, "addr", m.Address)
 	if err := ms.awaitChange(ms.raft.RemoveServer(m.ID, 0, 0)); err != nil {
 		return err

@@ -16,7 +16,7 @@ const reconcileInterval = time.Second
 // With fewer, one more failure would stop the cluster.
 const minVoters = 3
 
-// reconcile runs until the node stops. On a leader, it completes interrupted
+// reconcile runs until the node stops. On a leader, it cancels interrupted
 // removals, removes dead members, raises the cluster's feature level, and
 // transfers leadership if the disk is full.
 func (ms *membership) reconcile() {
@@ -49,15 +49,13 @@ func (ms *membership) reconcileMembers() error {
 			return err
 		}
 		switch {
-		case r.Removed && (string(m.ID) == ms.cfg.NodeID || ms.checkQuorumWithout(m, false) != nil):
-			// The removal was never reported as successful, so it is safe to cancel.
-			ms.log.Warn("canceling an interrupted removal, because the member is now the leader or is needed for a quorum; run \"pemba cluster remove\" again", "id", m.ID)
+		case r.Removed:
+			// The removal was never reported as successful, and the cluster may now depend on the member.
+			ms.log.Warn("canceling an interrupted removal; run \"pemba cluster remove\" again", "id", m.ID)
 			r.Removed = false
 			return ms.setMember(string(m.ID), &r)
 		case string(m.ID) == ms.cfg.NodeID:
 			// The leader never removes itself.
-		case r.Removed:
-			return ms.finishRemoval(m, r)
 		case ms.isDead(m):
 			ms.log.Warn("removing a member that has not responded for a long time", "id", m.ID, "voter", m.Suffrage == raft.Voter)
 			return ms.remove(m, false)
