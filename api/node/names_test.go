@@ -177,7 +177,7 @@ type headerStream struct {
 func (headerStream) SendHeader(metadata.MD) error { return nil }
 func (s headerStream) Context() context.Context   { return s.ctx }
 
-// TestStreams_EndWhenTheNodeJoinsAnotherCluster tests what a namedStream does.
+// For the behavior of a namedStream, see TestStreams_EndWhenTheNodeJoinsAnotherCluster.
 func TestNames_HandlersGetANamedStream(t *testing.T) {
 	m, p := alone(t)
 	ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(nameKey, encodeName(m.name())))
