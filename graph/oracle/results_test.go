@@ -168,6 +168,9 @@ func (w *world) isUnchanged(rev, other uint64, q *graph.Query) bool {
 	if err != nil {
 		w.T.Fatal(err)
 	}
+	if !r.IsStored() {
+		return false // The checker bypasses the cache for such a query.
+	}
 	ok, _ := w.Graph.IsUnchanged(&v, other, graph.Subcheck{Program: r.Program, Object: r.Object}, r.Subjects(), 1<<20)
 	return ok
 }
