@@ -20,6 +20,15 @@ func TestHideKnownSecrets_HidesGeneratedSecrets(t *testing.T) {
 	}
 }
 
+func TestHideKnownSecrets_HidesAMasterKeyThatStartsLikeAnotherSecret(t *testing.T) {
+	for _, prefix := range []string{"YC", "AQVN"} {
+		key := prefix + strings.Repeat("a", 40-len(prefix)) + "+bc="
+		if got := HideKnownSecrets(key); got != "***" {
+			t.Errorf("%q: got %q, want ***", key, got)
+		}
+	}
+}
+
 func TestHideKnownSecrets_KeepsOrdinaryText(t *testing.T) {
 	for _, text := range []string{
 		"https://s1.authorization.production.eu-west-1.example.com",
