@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -170,10 +171,11 @@ func (n *core) CommittedCommand() uint64 {
 
 // Snapshot writes a snapshot now and deletes the log that it covers, except for
 // the trailing part. It returns nil if nothing has changed since the last
-// snapshot.
+// snapshot, or if a newer snapshot arrives from the leader first.
 func (n *core) Snapshot() error {
 	err := n.raft.Snapshot().Error()
-	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {
+	// Raft wraps the errors of the snapshot store only as text.
+	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && !strings.Contains(err.Error(), disk.ErrObsolete.Error()) {
 		return fmt.Errorf("take snapshot: %w", err)
 	}
 	return nil

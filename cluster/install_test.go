@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 	"github.com/pemba-authz/pemba/cluster/internal/transport"
+	"github.com/pemba-authz/pemba/test/harness"
 )
 
 // sendSnapshot sends a snapshot as a leader does.
@@ -104,5 +106,48 @@ func TestInstall_EntriesRightAfterTheSnapshotCanBeReplaced(t *testing.T) {
 		l.heal()
 		rev := propose(t, next, write(1001)).Revision
 		eventually(t, "the follower has caught up", func() bool { return late.store.Revision() >= rev })
+	})
+}
+
+// A follower can finish its own snapshot after it has installed a newer one from the leader.
+func TestInstall_OvertakesALocalSnapshot(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, func(c *Config) { c.TrailingBytes = 1 })
+		leader := l.leaderOf(t, ids...)
+		id := followers(leader, ids)[0]
+		old, slow := l.nodes[leader].Node, l.nodes[id]
+		l.cut(id)
+		slow.cfg.Disk.Snapshots.(*memorySnapshots).nextSyncDelay.Store(int64(time.Minute))
+		local := make(chan error, 1)
+		go func() { local <- slow.Snapshot() }()
+		for i := range 2 * disk.MinTrailingLogs {
+			propose(t, old, write(i))
+		}
+		<-time.After(20 * time.Second) // The leader stops keeping its log for the follower.
+		harness.Must(0, old.Snapshot())
+		l.reconnect(id)
+		if err := <-local; err != nil {
+			t.Errorf("got %v, want no error, because the node has a newer snapshot", err)
+		}
+		if got, want := harness.Must(slow.disk.Snapshots.Newest()).Index, harness.Must(old.disk.Snapshots.Newest()).Index; got != want {
+			t.Fatalf("got a snapshot at index %d, want the leader's at %d", got, want)
+		}
+
+		// As the leader, the node must be able to send the entries that follow its snapshot. The delay lets
+		// virtual time advance if it keeps resending the snapshot instead.
+		var sent atomic.Int64
+		l.beforeInstall.Store(new(func() {
+			sent.Add(1)
+			<-time.After(100 * time.Millisecond)
+		}))
+		harness.Must(0, old.leadership.transferLeadership(id))
+		l.start(t, l.config("n4", ids...))
+		l.awaitReady(t, "n4")
+		if got := sent.Load(); got != 1 {
+			t.Errorf("the new member got %d snapshots, want 1", got)
+		}
+
+		l.stop(id)
+		l.start(t, slow.cfg)
 	})
 }

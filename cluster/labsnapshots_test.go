@@ -8,6 +8,7 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -23,6 +24,8 @@ type memorySnapshots struct {
 
 	// isFailing makes Create fail.
 	isFailing atomic.Bool
+	// nextSyncDelay delays the completion of the next snapshot, in nanoseconds.
+	nextSyncDelay atomic.Int64
 }
 
 func (s *memorySnapshots) Create(
@@ -70,8 +73,14 @@ func (k *memorySink) ID() string    { return k.meta.ID }
 func (k *memorySink) Cancel() error { return nil }
 
 func (k *memorySink) Close() error {
+	if delay := k.store.nextSyncDelay.Swap(0); delay > 0 {
+		<-time.After(time.Duration(delay))
+	}
 	k.store.mu.Lock()
 	defer k.store.mu.Unlock()
+	if k.store.meta != nil && k.meta.Index < k.store.meta.Index {
+		return nil // The real store also orders snapshots by their position in the log.
+	}
 	k.meta.Size = int64(k.Len())
 	k.store.meta, k.store.state = &k.meta, k.Bytes()
 	k.store.sum = crc32.ChecksumIEEE(k.Bytes())

@@ -276,6 +276,11 @@ func (k *snapshotSink) Write(p []byte) (int, error) {
 // ErrAbandoned is returned by writes to a snapshot once the node is stopping.
 var ErrAbandoned = errors.New("the node stops; the data is still in its log")
 
+// ErrObsolete is returned when a snapshot is closed after a newer one has arrived from the leader. Without an
+// error, Raft would record the older snapshot as its latest. If the node then became the leader, it could not
+// continue replication after sending the newer snapshot, and would resend that snapshot in a loop.
+var ErrObsolete = errors.New("the node has received a newer snapshot in the meantime")
+
 // end marks the sink as closed or canceled, and reports whether it was still open.
 func (k *snapshotSink) end() bool {
 	if k.done {
@@ -318,9 +323,10 @@ func (k *snapshotSink) Close() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if k.meta.Index >= s.current.Index {
-		s.current = k.meta
+	if k.meta.Index < s.current.Index {
+		return ErrObsolete
 	}
+	s.current = k.meta
 	s.disk.Log.base.Store(s.marked)
 	return nil
 }
