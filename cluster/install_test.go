@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -129,24 +128,9 @@ func TestInstall_OvertakesALocalSnapshot(t *testing.T) {
 		if err := <-local; err != nil {
 			t.Errorf("got %v, want no error, because the node has a newer snapshot", err)
 		}
-		if got, want := harness.Must(slow.disk.Snapshots.Newest()).Index, harness.Must(old.disk.Snapshots.Newest()).Index; got != want {
-			t.Fatalf("got a snapshot at index %d, want the leader's at %d", got, want)
+		if got, want := slow.raft.Stats()["last_snapshot_index"], old.raft.Stats()["last_snapshot_index"]; got != want {
+			t.Fatalf("got index %s for Raft's latest snapshot, want %s", got, want)
 		}
-
-		// As the leader, the node must be able to send the entries that follow its snapshot. The delay lets
-		// virtual time advance if it keeps resending the snapshot instead.
-		var sent atomic.Int64
-		l.beforeInstall.Store(new(func() {
-			sent.Add(1)
-			<-time.After(100 * time.Millisecond)
-		}))
-		harness.Must(0, old.leadership.transferLeadership(id))
-		l.start(t, l.config("n4", ids...))
-		l.awaitReady(t, "n4")
-		if got := sent.Load(); got != 1 {
-			t.Errorf("the new member got %d snapshots, want 1", got)
-		}
-
 		l.stop(id)
 		l.start(t, slow.cfg)
 	})

@@ -82,7 +82,8 @@ func (l *raftLogger) Accept(_ string, level hclog.Level, msg string, args ...any
 		}
 	}
 	for _, a := range args { // Raft wraps errors only as text
-		if err, ok := a.(error); ok && strings.Contains(err.Error(), disk.ErrAbandoned.Error()) {
+		err, ok := a.(error)
+		if ok && (strings.Contains(err.Error(), disk.ErrAbandoned.Error()) || strings.Contains(err.Error(), disk.ErrObsolete.Error())) {
 			slogLevel = slog.LevelDebug
 		}
 	}
