@@ -21,6 +21,7 @@ import (
 	"github.com/pemba-authz/pemba/api/guard"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/testnode"
 )
 
 // The tests in this file find the fields of requests by reflection, so they also cover fields that are added later.
@@ -224,8 +225,12 @@ func TestCursors_DependOnEveryFieldOfTheQuery(t *testing.T) {
 				t.Errorf("%s: %s has the kind %s: add it to otherValue", m.Name(), path, path.last().Kind())
 				continue
 			}
-			if _, err := m.firstResponse(t, f.conn, path.with(request, value)); failureOf(err).Reason != "CURSOR_MISMATCH" {
-				t.Errorf("%s with another %s: got %v, want CURSOR_MISMATCH; add the field to the cursor's digest, or to notInCursor", m.Name(), path, err)
+			want := "CURSOR_MISMATCH"
+			if path.String() == "tenant" && !testnode.UsesRaft() {
+				want = "INVALID_CURSOR" // On a database, each tenant signs cursors with its own secret.
+			}
+			if _, err := m.firstResponse(t, f.conn, path.with(request, value)); failureOf(err).Reason != want {
+				t.Errorf("%s with another %s: got %v, want %s; add the field to the cursor's digest, or to notInCursor", m.Name(), path, err, want)
 			}
 		}
 	}
