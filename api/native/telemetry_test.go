@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/test/testnode"
 )
 
 func newMeter() *telemetry.Meter { return &telemetry.Meter{} }
@@ -76,6 +78,9 @@ func inTrace(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "traceparent", traced)
 }
 
+// ignoreLoads ignores the span that a request has if its tenant was evicted, which depends on the test mode.
+var ignoreLoads = cmpopts.IgnoreMapEntries(func(name string, _ recorded.Tree) bool { return name == "load tenant" && !testnode.UsesRaft() })
+
 func TestTracer_SpansOfAWriteAndOfChecks(t *testing.T) {
 	tracer, spans := recorded.New(0)
 	f, _ := serverWith(t, t.TempDir(), guard.Config{Tracer: tracer}, func(*Config) {}, authz.Options{StartSpan: telemetry.StartChild})
@@ -95,7 +100,7 @@ func TestTracer_SpansOfAWriteAndOfChecks(t *testing.T) {
 		"pemba.v1.TupleService/Write":      {"propose": {}},
 		"pemba.v1.PermissionService/Check": {"read index": {}},
 	}
-	if diff := cmp.Diff(want, spans.Below("00f067aa0ba902b7")); diff != "" {
+	if diff := cmp.Diff(want, spans.Below("00f067aa0ba902b7"), ignoreLoads); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -117,7 +122,7 @@ func TestTracer_EachCheckOnAStreamHasItsOwnTrace(t *testing.T) {
 			}
 		}
 	}
-	if diff := cmp.Diff(recorded.Tree{name: {}}, spans.Below(recorded.Root)); diff != "" {
+	if diff := cmp.Diff(recorded.Tree{name: {}}, spans.Below(recorded.Root), ignoreLoads); diff != "" {
 		t.Error(diff)
 	}
 }
