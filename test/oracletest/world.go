@@ -8,6 +8,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strconv"
 	"testing"
@@ -44,10 +45,13 @@ func ForEachSeed(t *testing.T, n int, f func(seed uint64)) {
 
 // MinCases returns how many times a randomized test must hit a case for the run to be meaningful. It normally
 // returns its argument. Under -short it returns much less, because there are fewer seeds and the counts vary
-// more.
+// more. In a simulation it returns half, because the arguments are chosen for the fixed seeds of an ordinary run.
 func MinCases(full int) int {
 	if testing.Short() {
 		return full / 50
+	}
+	if os.Getenv("PEMBA_SIM") != "" {
+		return (full + 1) / 2
 	}
 	return full
 }
