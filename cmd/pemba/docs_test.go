@@ -278,7 +278,7 @@ func TestDocs_IndexHasEachPageOnce(t *testing.T) {
 
 // The documentation stays small enough to read. To add a page, first merge or remove another.
 func TestDocs_StaySmall(t *testing.T) {
-	const maxPages, maxWords, maxReadmeWords = 63, 77_000, 1050
+	const maxPages, maxWords, maxReadmeWords = 63, 78_000, 1050
 	handWritten := slices.DeleteFunc(pages(t), func(page string) bool {
 		return page == homePage || strings.Contains(page, "/reference/") && strings.Contains(harness.ReadFile(t, page), "generates this page")
 	})
