@@ -64,6 +64,14 @@ func (c *connection) close() {
 	}
 }
 
+// closeIfSuspect closes the connection if the DB's other connection has given up on the server. A server that has
+// lost power closes nothing, so the next query would wait for its whole timeout.
+func (c *connection) closeIfSuspect() {
+	if c.conn != nil && c.conn.IsSuspect() {
+		c.close()
+	}
+}
+
 // query runs statements in their own transaction, and connects first if necessary. The whole transaction is
 // sent in one message, so a follower that hangs cannot leave rows locked.
 //
@@ -71,6 +79,24 @@ func (c *connection) close() {
 // a backup, which it detects.
 func (c *connection) query(ctx context.Context, statements string) ([][]string, error) {
 	return c.transact(ctx, "off", statements)
+}
+
+// queryWithin is like query, but abandons the connection if the server does not respond in time. The timeout does not
+// include connecting, which has its own limit for each host. Otherwise dead hosts could use up the time of a working one.
+func (c *connection) queryWithin(ctx context.Context, timeout time.Duration, statements string) ([][]string, error) {
+	if err := c.open(ctx); err != nil {
+		return nil, err
+	}
+
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+
+	rows, err := c.query(limited, statements)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		c.conn.Abandon()
+		return nil, fmt.Errorf("the database has not responded for %v; check that it is reachable, and that no transaction has locked the sync's tables", timeout)
+	}
+	return rows, err
 }
 
 // transact runs statements as one transaction, with the given value for synchronous_commit.

@@ -106,7 +106,8 @@ var requiredFunctions = []string{
 
 // requireFunctions returns a *SetupError unless the role may call all of requiredFunctions.
 func (db *DB) requireFunctions(ctx context.Context) error {
-	rows, err := db.work.query(ctx, `SELECT string_agg(oid::regprocedure::text, ', ' ORDER BY proname), quote_ident(current_user) FROM pg_proc
+	rows, err := db.work.queryWithin(ctx, db.watchdog.base, `
+		SELECT string_agg(oid::regprocedure::text, ', ' ORDER BY proname), quote_ident(current_user) FROM pg_proc
 		WHERE proname = ANY (`+array(requiredFunctions, "name")+") AND oid < 16384 AND NOT has_function_privilege(oid, 'EXECUTE')")
 	if err == nil && rows[0][0] != "" {
 		return setupErrorf("the sync's role may not call built-in functions that followers need; run GRANT EXECUTE ON FUNCTION %s TO %s", rows[0][0], rows[0][1])
@@ -118,10 +119,14 @@ func (db *DB) requireFunctions(ctx context.Context) error {
 // physical restore, but differs for a copy that was loaded from a dump. The error is a *SetupError if the
 // role may not call one of the built-in functions that followers need.
 func (db *DB) Source(ctx context.Context) (string, error) {
+	// This is a follower's first call after a failure, so nothing depends on the old connection.
+	db.work.closeIfSuspect()
+
 	if err := db.requireFunctions(ctx); err != nil {
 		return "", err
 	}
-	rows, err := db.work.query(ctx, `SELECT system_identifier, oid FROM pg_control_system(), pg_database WHERE datname = current_database()`)
+	rows, err := db.work.queryWithin(ctx, db.watchdog.base,
+		`SELECT system_identifier, oid FROM pg_control_system(), pg_database WHERE datname = current_database()`)
 	if err != nil {
 		return "", fmt.Errorf("identify the database: %w", err)
 	}

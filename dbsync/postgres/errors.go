@@ -20,7 +20,7 @@ var (
 	ErrChanged = errors.New("the database has restarted, the definition of the sync has changed, or its table of marks was truncated or rewritten")
 	// ErrFenced means that another follower has taken over, or that the database was restored.
 	ErrFenced = errors.New("another follower has taken over, or the database was restored")
-	// ErrStalled means that a follower gave up its lease, because it made no progress for too long.
+	// ErrStalled means that a follower gave up its lease or its attempt to take it, because it made no progress for too long.
 	ErrStalled = errors.New("the follower has read and written nothing for too long; look for a slow query or a silent connection")
 
 	// These two errors affect only one relation, and are usually temporary.

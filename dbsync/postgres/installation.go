@@ -82,7 +82,7 @@ func (db *DB) notInstalled() error {
 // Load reads the sync's state from the database, and makes db use the stored definition. The error may be a
 // *SetupError.
 func (db *DB) Load(ctx context.Context) (Installation, error) {
-	rows, err := db.work.query(ctx, fmt.Sprintf(`SELECT %[1]s, %[2]s, destination, registration IS NOT NULL, compared,
+	rows, err := db.work.queryWithin(ctx, db.watchdog.base, fmt.Sprintf(`SELECT %[1]s, %[2]s, destination, registration IS NOT NULL, compared,
 		current_setting('default_transaction_isolation') FROM %[3]s, %[4]s WHERE NOT EXISTS (SELECT FROM %[5]s.marks LIMIT 0)`,
 		storedDefinition(db.name), db.currentVersion(), db.row("state"), db.row("lease"), db.schema))
 	if db.IsConnected(ctx) && (isSetupError(err) || err == nil && len(rows) == 0) {
@@ -110,7 +110,7 @@ func (db *DB) Load(ctx context.Context) (Installation, error) {
 // Definition returns the sync's definition as stored in the database. It needs no privileges. The error may
 // be a *SetupError.
 func (db *DB) Definition(ctx context.Context) (*syncfile.File, error) {
-	rows, err := db.work.query(ctx, "SELECT "+storedDefinition(db.name))
+	rows, err := db.work.queryWithin(ctx, db.watchdog.base, "SELECT "+storedDefinition(db.name))
 	if err != nil {
 		return nil, err
 	}

@@ -18,15 +18,16 @@ const (
 	// maxRenewalInterval caps the interval between attempts to renew or take the lease, so that even a long
 	// lease is taken soon after it becomes free.
 	maxRenewalInterval = time.Second
-	// stallTimeout is how long a follower may keep the lease without reading or writing anything.
+	// stallTimeout is how long a follower may keep the lease without reading or writing anything. It also
+	// limits each of the short queries that a follower runs before it asks for the lease.
 	stallTimeout = 30 * time.Second
 )
 
-// A watchdog detects a follower that has stopped making progress, but still renews its lease.
+// A watchdog detects a follower that has stopped making progress, although its control connection still works.
 type watchdog struct {
 	// base is stallTimeout, except in tests.
 	base time.Duration
-	// hasProgress is true if the follower has read or written something since the last renewal.
+	// hasProgress is true if the follower has read or written something since the last heartbeat.
 	hasProgress atomic.Bool
 	// stalls counts how often the watchdog has fired since the last finished round. Each stall doubles the
 	// timeout, so that even a very slow query eventually gets enough time to return its first row.
@@ -76,8 +77,8 @@ func (db *DB) Lead(ctx context.Context, takeover time.Duration, waiting func(), 
 		// The lease is also free if its last renewal appears to be far in the future. That happens if the
 		// server's clock was set back.
 		isHeld, isOffered, err := db.extendLease(ctx, takeover, "holder IS NULL OR clock_timestamp() NOT BETWEEN renewed - (expires - renewed) AND expires")
-		if err == nil && !isHeld && isOffered && db.canRunAllQueries(ctx) {
-			isHeld, _, err = db.extendLease(ctx, takeover, "is_offered")
+		if err == nil && !isHeld && isOffered {
+			isHeld, err = db.acceptOffer(ctx, takeover, ticker.C)
 		}
 		if err != nil {
 			return err
@@ -94,22 +95,57 @@ func (db *DB) Lead(ctx context.Context, takeover time.Duration, waiting func(), 
 	}
 	defer db.releaseLease(ctx)
 
-	leadCtx, cancel := context.WithCancel(ctx)
-	var renewer sync.WaitGroup
-	var renewErr error
-	renewer.Go(func() {
-		defer cancel()
-		renewErr = db.renewLease(leadCtx, takeover, ticker.C)
-	})
-	err := lead(leadCtx)
-	cancel()
-	renewer.Wait()
-	return cmp.Or(renewErr, err)
+	renew := func(ctx context.Context) error {
+		isHeld, _, err := db.extendLease(ctx, takeover, "false")
+		if err == nil && !isHeld {
+			return ErrFenced
+		}
+		return err
+	}
+	return db.watchdog.supervise(ctx, ticker.C, renew, lead)
 }
 
-// renewLease renews the lease at each tick. It returns nil when ctx is done.
-func (db *DB) renewLease(ctx context.Context, takeover time.Duration, ticks <-chan time.Time) error {
-	w := &db.watchdog
+// acceptOffer takes the offered lease if this follower can run all queries. Verifying many relations can take long, so
+// the watchdog limits it instead of a deadline.
+func (db *DB) acceptOffer(ctx context.Context, takeover time.Duration, ticks <-chan time.Time) (isHeld bool, err error) {
+	// Another follower holds the lease, so this only tests that the server responds.
+	ping := func(ctx context.Context) error {
+		_, _, err := db.extendLease(ctx, takeover, "false")
+		return err
+	}
+
+	var canLead bool
+	err = db.watchdog.supervise(ctx, ticks, ping, func(ctx context.Context) error {
+		canLead = db.canRunAllQueries(ctx)
+		return nil
+	})
+	if err != nil || !canLead {
+		return false, err
+	}
+
+	isHeld, _, err = db.extendLease(ctx, takeover, "is_offered")
+	return isHeld, err
+}
+
+// supervise runs work, and meanwhile calls heartbeat at each tick. If a heartbeat fails or the work stalls, it cancels
+// the work and returns that cause. Otherwise it returns the work's error.
+func (w *watchdog) supervise(ctx context.Context, ticks <-chan time.Time, heartbeat, work func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	var cause error
+	watcher.Go(func() {
+		defer cancel()
+		cause = w.watch(ctx, ticks, heartbeat)
+	})
+
+	err := work(ctx)
+	cancel()
+	watcher.Wait()
+	return cmp.Or(cause, err)
+}
+
+// watch checks for progress and calls heartbeat at each tick. It returns nil when ctx is done.
+func (w *watchdog) watch(ctx context.Context, ticks <-chan time.Time, heartbeat func(context.Context) error) error {
 	progressAt := time.Now()
 	for {
 		select {
@@ -123,14 +159,12 @@ func (db *DB) renewLease(ctx context.Context, takeover time.Duration, ticks <-ch
 			w.stalls.Add(1)
 			return ErrStalled
 		}
-		isHeld, _, err := db.extendLease(ctx, takeover, "false")
+		err := heartbeat(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case err != nil:
 			return err
-		case !isHeld:
-			return ErrFenced
 		}
 	}
 }

@@ -282,7 +282,7 @@ func (c *Conn) Close() {
 	_ = c.Conn.Close(ctx) // The socket is closed in any case.
 }
 
-// Abandon closes the connection after a failed commit. The server may no longer be the primary, so the next
+// Abandon closes the connection after a failed commit or a timeout. The server may no longer be the primary, so the next
 // connection tries the other hosts first. Several failures on the same server count as one.
 func (c *Conn) Abandon() {
 	c.Close()
@@ -299,6 +299,13 @@ func (c *Conn) IsOutdated() bool {
 	c.connector.mu.Lock()
 	defer c.connector.mu.Unlock()
 	return c.generation != c.connector.generation
+}
+
+// IsSuspect reports whether c is outdated, or will be soon because another connection to its server was abandoned.
+func (c *Conn) IsSuspect() bool {
+	c.connector.mu.Lock()
+	defer c.connector.mu.Unlock()
+	return c.connector.isSuspect || c.generation != c.connector.generation
 }
 
 // renew tries to make an outdated connection reusable. It succeeds if the connection still works and points
