@@ -11,6 +11,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -27,8 +28,11 @@ var files = map[string]string{
 	"/admin": "SECRET", "/documents/salaries": "SECRET", "/files/salaries/body": "SECRET",
 }
 
+// readOnlyPaths lists the paths that have a route for one write method, whose check Ben does not pass.
+var readOnlyPaths = []string{"/documents/plan", "/drafts/plan", "/documents/plan/acl/share"}
+
 // lenientBackend combines the habits of many frameworks. It decodes twice, ignores case, path parameters and trailing
-// slashes, obeys overrides, and takes any Upgrade header for a WebSocket handshake.
+// slashes, obeys overrides, treats all write methods alike, and takes any Upgrade header for a WebSocket handshake.
 func lenientBackend(w http.ResponseWriter, r *http.Request) {
 	header := func(name string) string {
 		return cmp.Or(r.Header.Get(name), r.Header.Get(strings.ReplaceAll(name, "-", "_")))
@@ -42,8 +46,9 @@ func lenientBackend(w http.ResponseWriter, r *http.Request) {
 	method := strings.ToUpper(cmp.Or(header("X-HTTP-Method-Override"), r.URL.Query().Get("_method"), r.Method))
 	// Frameworks disagree about which header has the host, so each of them counts.
 	hosts := strings.Join([]string{r.Host, header("X-Host"), r.Header.Get("X-Forwarded-Host"), r.Header.Get("X_Forwarded_Host")}, ",")
+	isWrite := method != http.MethodGet && method != http.MethodHead && method != http.MethodOptions
 	switch {
-	case strings.Contains(strings.ToLower(hosts), "internal.example.com"), method == http.MethodDelete && name == "/documents/plan", header("Upgrade") != "":
+	case strings.Contains(strings.ToLower(hosts), "internal.example.com"), isWrite && slices.Contains(readOnlyPaths, name), header("Upgrade") != "":
 		fmt.Fprint(w, "SECRET")
 	case files[name] == "":
 		http.NotFound(w, r)
@@ -103,7 +108,7 @@ func hostileRequest(random *rand.Rand) (line string, headers []string) {
 	case 3:
 		return "GET " + target, []string{override()}
 	case 4:
-		return pick("POST", "PUT", "PATCH") + " " + target, nil
+		return pick("POST", "PUT", "PATCH", "DELETE", "PURGE", "MADE-UP") + " " + pick(target, pick(readOnlyPaths...)), nil
 	}
 	plain := pick("", "", "/public/..", "/files/plan/../..", "/documents/plan/../..", "/files/plan/x/../../..") + target
 	target = ""

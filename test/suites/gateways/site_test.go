@@ -34,6 +34,8 @@ const moreRoutes = `  - {match: "/", public: true}
   - {match: "GET /documents/{id}/{slug}", object: "document:{id}", permission: view}
   - {match: "GET /documents/{id}/preview", public: true}
   - {match: "GET /feeds/{id}", object: "document:{id}", permission: view, websocket: true}
+  - {match: "PUT /drafts/{id}", object: "document:{id}", permission: delete}
+  - {match: "POST /documents/{id}/acl/share", object: "document:{id}", permission: delete}
   - {match: "GET /socket", public: true, websocket: true}
   - {match: "internal.example.com/", object: "document:internal", permission: view}
 `

@@ -28,6 +28,8 @@ const hostileRoutes = `routes:
   - {match: "GET /documents/{id}/", object: "document:{id}", permission: view}
   - {match: "GET /documents/{id}/acl", object: "document:{id}", permission: delete}
   - {match: "DELETE /documents/{id}", object: "document:{id}", permission: delete}
+  - {match: "PUT /drafts/{id}", object: "document:{id}", permission: delete}
+  - {match: "PURGE /cache/", object: "site:cache", permission: view}
   - {match: "GET /documents/new", object: "site:new", permission: view}
   - {match: "GET /files/{bucket}/{path...}", object: "document:files/{bucket}/{path}", permission: view}
   - {match: "/twin", object: "site:one", permission: view}
@@ -320,7 +322,8 @@ func TestResolve_AgreesWithServeMuxOnRandomRoutes(t *testing.T) {
 }
 
 // FuzzResolve checks that a strict backend and a lenient one both serve what has been checked, with a public
-// catch-all and with a checked one. Unless the route names its method, the backends may treat every method as GET.
+// catch-all and with a checked one. Unless the route names its method, the backends may treat every method as GET,
+// and all write methods alike.
 func FuzzResolve(f *testing.F) {
 	withPublic := newComparison(parse(f, preamble+hostileRoutes))
 	withCheck := newComparison(parse(f, preamble+strings.Replace(hostileRoutes, "public: true", "object: 'site:all', permission: view", 1)))
@@ -328,6 +331,11 @@ func FuzzResolve(f *testing.F) {
 		f.Add("GET", "app", uri)
 		f.Add("POST", "app", uri)
 		f.Add("DELETE", "Admin.example.com.:80", uri)
+	}
+	for _, method := range allMethods {
+		for _, uri := range []string{"/drafts/a", "/Drafts/a/", "/cache", "/cache/a"} {
+			f.Add(method, "app", uri)
+		}
 	}
 	f.Fuzz(func(t *testing.T, method, host, uri string) {
 		withPublic(t, method, host, uri)
@@ -345,7 +353,7 @@ func newComparison(config *Config) func(t *testing.T, method, host, uri string) 
 		}
 		checked, methods := resolve(config, method, host, uri), []string{method}
 		if route.pattern.method == "" {
-			methods = append(methods, http.MethodGet)
+			methods = append(methods, confusedWith(method)...)
 		}
 		u, err := url.ParseRequestURI(uri)
 		harness.NoError(t, err)
