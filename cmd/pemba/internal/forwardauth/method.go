@@ -19,7 +19,7 @@ func isWriteMethod(method string) bool {
 	return method != http.MethodGet && method != http.MethodHead && method != http.MethodOptions
 }
 
-// mayBeServedAs reports whether a backend could give a request with the method sent to its handler for another method.
+// mayBeServedAs reports whether a backend could treat the method that a client sent as the other method.
 func mayBeServedAs(sent, other string) bool {
 	return other == http.MethodGet || (isWriteMethod(sent) && isWriteMethod(other))
 }
