@@ -74,8 +74,8 @@ type Connector struct {
 	server server
 	// started is the server's start time as seen by the newest connection. It is set only for a Pool.
 	started string
-	// isSuspect is true if a commit has failed on the current server, which may no longer be the primary. The
-	// next connection attempt tries that server last.
+	// isSuspect is true if a connection to the current server was abandoned, so it may no longer be the primary.
+	// The next connection attempt tries that server last.
 	isSuspect bool
 	// generation is incremented whenever the Connector may have switched servers. Connections from earlier
 	// generations are outdated.
