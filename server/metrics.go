@@ -54,6 +54,9 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 		m.guard.RequestsWithIgnoredFields())
 	e.load(m.service.Scheduler().Load())
 	e.decisions(m.service.Checks(), m.server.decisions.Dropped())
+	if dropped := m.server.config.Telemetry.DroppedLogLines; dropped != nil {
+		e.counter("pemba_log_dropped_total", "Log lines dropped because standard error was too slow or could not be written.", dropped())
+	}
 	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
 	e.node(m.node.Health(), m.service.Serving(), m.server.config.Version)

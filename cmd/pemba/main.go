@@ -14,8 +14,6 @@ import (
 	"time"
 	_ "time/tzdata" // caveats name time zones, and all nodes must know them, also in an image without files
 
-	"google.golang.org/grpc/grpclog"
-
 	"github.com/pemba-authz/pemba/cmd/pemba/commands"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/server"
@@ -26,12 +24,10 @@ var Version string
 
 func main() {
 	cli.Release = Version
-	// Silence gRPC and its gateway unless the user asks for their log. By default they would log client
-	// errors, including parts of the requests.
-	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
-		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
-	}
-	os.Exit(run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
+
+	stderr := &cli.Escaper{Raw: os.Stderr}
+	redirectLibraryLogs(stderr)
+	os.Exit(run(os.Args[1:], os.Stdin, os.Stdout, stderr))
 }
 
 // run executes one command line and returns its exit status. The first SIGINT or SIGTERM cancels the
@@ -46,12 +42,18 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 // the exit status.
 func execute(ctx context.Context, env *cli.Env, args []string) int {
 	env.EscapeStreams()
+	defer env.Flush()
+
 	stderr := env.Err
 	root := commands.NewRoot(env)
 	root.SetArgs(args)
 	root.SetIn(env.In)
 	root.SetOut(env.Out)
 	root.SetErr(stderr)
+	if cmd, _, err := root.Find(args); err == nil && cmd.Annotations[cli.LongRunning] != "" {
+		cli.NeverBlock(stderr)
+	}
+
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {
 		err = cli.CheckHelpTopic(cmd)

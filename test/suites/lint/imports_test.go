@@ -178,7 +178,7 @@ var libraryRules = []libraryRule{
 	// OpenTelemetry's SDK logs through this interface, and its default logger prints secrets.
 	{"github.com/go-logr/logr", []string{"internal/telemetry/otlp"}},
 	{"go.opentelemetry.io/otel", []string{"internal/telemetry"}},
-	{"github.com/prometheus/client_golang", []string{"server", "cmd/pemba/internal/synccmd", "cmd/pemba/internal/forwardauth"}},
+	{"github.com/prometheus/client_golang", []string{"server", "cmd/pemba/internal/cli", "cmd/pemba/internal/synccmd", "cmd/pemba/internal/forwardauth"}},
 	{"github.com/prometheus/common", []string{"server"}},               // writes metrics as text
 	{"github.com/prometheus/procfs", []string{"internal/system/proc"}}, // parses /proc
 	{"github.com/google/uuid", []string{"cluster", "authz", "graph/validationfile", "cmd", "bench", "test"}},

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"unicode"
 	"unicode/utf8"
 
@@ -27,6 +28,8 @@ type Escaper struct {
 	// isVerbatim turns escaping off. IO.Data sets it when the user forces color in a pipe or file, so that
 	// the data itself is not altered.
 	isVerbatim bool
+	// queue receives the output in place of Raw. It is nil unless NeverBlock was called.
+	queue atomic.Pointer[logQueue]
 
 	mu sync.Mutex
 
@@ -34,10 +37,15 @@ type Escaper struct {
 	partialRune []byte
 }
 
-// EscapeStreams wraps standard output and standard error in Escapers.
+// EscapeStreams wraps standard output and standard error in Escapers. It reuses a stream that already is one.
 func (stdio *IO) EscapeStreams() {
 	for _, stream := range []*io.Writer{&stdio.Out, &stdio.Err} {
-		escaper := &Escaper{Raw: *stream, stdio: stdio}
+		escaper, isEscaped := (*stream).(*Escaper)
+		if !isEscaped {
+			escaper = &Escaper{Raw: *stream}
+		}
+
+		escaper.stdio = stdio
 		if file, isFile := escaper.Raw.(*os.File); isFile && isInteractive(file) {
 			escaper.terminal = file
 		}
@@ -109,12 +117,20 @@ func isInteractive(stream any) bool {
 	return isFile && IsTerminal(file) && term.IsTerminal(int(file.Fd()))
 }
 
+// destination returns the writer for the escaped output.
+func (e *Escaper) destination() io.Writer {
+	if queue := e.queue.Load(); queue != nil {
+		return queue
+	}
+	return e.Raw
+}
+
 // Write writes p, escaping everything except printable text, newlines and tabs.
 func (e *Escaper) Write(p []byte) (int, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.isVerbatim {
-		return e.Raw.Write(p)
+		return e.destination().Write(p)
 	}
 	text := append(e.partialRune, p...)
 	// If the text ends in the middle of a UTF-8 sequence, save those bytes for the next write. They would
@@ -126,7 +142,7 @@ func (e *Escaper) Write(p []byte) (int, error) {
 		}
 	}
 	e.partialRune = append([]byte(nil), text[end:]...)
-	if _, err := io.WriteString(e.Raw, escapeLines(string(text[:end]))); err != nil {
+	if _, err := io.WriteString(e.destination(), escapeLines(string(text[:end]))); err != nil {
 		return 0, err
 	}
 	return len(p), nil
@@ -150,7 +166,7 @@ func (e *Escaper) writeColored(text Text) error {
 		}
 		b.WriteString(escaped)
 	}
-	_, err := io.WriteString(e.Raw, b.String())
+	_, err := io.WriteString(e.destination(), b.String())
 	return err
 }
 

@@ -41,6 +41,15 @@ type migrateOptions struct {
 func (o *migrateOptions) add(env *cli.Env, cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().BoolVar(&o.follow, "follow", false, "after the initial copy, apply changes from the source until interrupted")
 	o.Add(cmd)
+
+	previousPreRun := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		// A migration may follow its source for days, and must not depend on the reader of its progress reports.
+		if o.follow {
+			cli.NeverBlock(env.Err)
+		}
+		return previousPreRun(cmd, args)
+	}
 	return env.AddReasonFlag(cmd)
 }
 

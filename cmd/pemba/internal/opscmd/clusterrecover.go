@@ -41,7 +41,7 @@ have a leader. In that case, restore the copy.`,
 			if _, err := os.Stat(filepath.Join(dir, "node.json")); err != nil {
 				return fmt.Errorf("recover %s: node.json: %w; --data-dir must be the data directory of a node", dir, system.RootCause(err))
 			}
-			log := slog.New(slog.NewTextHandler(stdio.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
+			log := stdio.NewLogger(slog.LevelWarn, false)
 			r, err := cluster.Recover(cluster.Config{DataDir: dir, NodeID: id, Logger: log})
 			if err != nil {
 				return fmt.Errorf("recover %s: %w", dir, err)

@@ -52,7 +52,8 @@ the new ones are invalid. On SIGINT or SIGTERM, it finishes in-flight requests a
 The command and its routes file are beta, and may change in a minor release.`,
 		Example: `  pemba forward-auth --routes routes.yaml --admin-addr 127.0.0.1:9091
   pemba forward-auth --routes routes.yaml --dry-run GET /documents/plan`,
-		Args: cli.MaxArgs(2),
+		Annotations: map[string]string{cli.LongRunning: "true"},
+		Args:        cli.MaxArgs(2),
 	})
 	flags := cmd.Flags()
 	flags.StringVar(&f.routes, "routes", "", "YAML `FILE` with the routes (required)")
@@ -94,14 +95,12 @@ The command and its routes file are beta, and may change in a minor release.`,
 }
 
 func (f *forwardAuthCommand) serve(ctx context.Context, s *cli.Servers, _ []string) error {
-	log := slog.New(slog.NewTextHandler(f.env.Err, nil))
+	log := f.env.NewLogger(slog.LevelInfo, f.logFormat == "json" || f.env.JSON)
 	switch host, _, err := net.SplitHostPort(f.listen); {
 	case err == nil && !system.IsLoopback(host) && !f.allowPlaintext:
 		return fmt.Errorf("--listen %s is not a loopback address, and tokens would arrive in plaintext; add --allow-plaintext if you trust the network", f.listen)
 	case f.logFormat != "text" && f.logFormat != "json":
 		return fmt.Errorf("--log-format %q: expected text or json", f.logFormat)
-	case f.logFormat == "json" || f.env.JSON:
-		log = slog.New(slog.NewJSONHandler(f.env.Err, nil))
 	}
 	// Unlike the client of short-lived commands, this one monitors the servers and merges concurrent checks.
 	c, err := client.Dial(client.Config{Addrs: s.Addrs, DialOptions: s.Options, Tenant: f.env.Tenant, Timeout: s.Timeout, Merge: client.MergeAlways})
@@ -125,7 +124,7 @@ func (f *forwardAuthCommand) serve(ctx context.Context, s *cli.Servers, _ []stri
 		log.Info("serving metrics and probes", "addr", admin.Addr().String())
 	}
 	log.Info("serving subrequests", "addr", listener.Addr().String())
-	return s.WrapError(forwardauth.New(f.config, c, s.Timeout, log).Serve(ctx, listener, admin, reloads))
+	return s.WrapError(forwardauth.New(f.config, c, s.Timeout, log, f.env.LogMetrics()).Serve(ctx, listener, admin, reloads))
 }
 
 // printRoute prints the route and the check for a request. url is a path, or an absolute URL if the host matters.

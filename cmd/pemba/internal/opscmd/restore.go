@@ -65,7 +65,7 @@ func (r *restoreOptions) run(ctx context.Context, location string) error {
 	if err != nil {
 		return err
 	}
-	log := slog.New(slog.NewTextHandler(r.env.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	log := r.env.NewLogger(slog.LevelWarn, false)
 	restored, err := restore.CreateDataDir(ctx, archive, r.dir, r.id, log)
 	if err != nil {
 		return err

@@ -40,8 +40,9 @@ func serveAdmin(addr string, handler http.Handler, log *slog.Logger) (stop func(
 }
 
 // newAdminHandler returns the HTTP handler that serves metrics and health probes for "pemba sync follow".
-func newAdminHandler(name string, status func() dbsync.Status) http.Handler {
+func newAdminHandler(name string, status func() dbsync.Status, otherMetrics ...prometheus.Collector) http.Handler {
 	registry := prometheus.NewRegistry()
+	registry.MustRegister(otherMetrics...)
 	prometheus.WrapRegistererWith(prometheus.Labels{"sync": name}, registry).MustRegister(prometheus.CollectorFunc(func(out chan<- prometheus.Metric) {
 		collect(status(), out)
 	}))

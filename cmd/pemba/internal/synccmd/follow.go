@@ -38,8 +38,9 @@ that can be banned. More than 100 deletions that may grant access are held back 
 percentage of the relation: 90% for a committed DELETE, and otherwise, as after TRUNCATE, 5%, or
 50% for a link that arrows follow to both grant and deny. In a relation's first comparison, 5%
 applies to all deletions.`,
-		Example: "  pemba sync follow shop --admin-addr :9090",
-		Args:    cli.ExactArgs(1),
+		Example:     "  pemba sync follow shop --admin-addr :9090",
+		Annotations: map[string]string{cli.LongRunning: "true"},
+		Args:        cli.ExactArgs(1),
 	}, cli.Retrying(f.run))
 	f.database.add(cmd)
 	addOverrideFlags(cmd, &f.overrides)
@@ -68,16 +69,13 @@ func (f *followCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 	if err := checkName(name); err != nil {
 		return err
 	}
-	log := slog.New(slog.NewTextHandler(f.env.Err, nil))
-	if f.logFormat == "json" || f.env.JSON {
-		log = slog.New(slog.NewJSONHandler(f.env.Err, nil))
-	}
+	log := f.env.NewLogger(slog.LevelInfo, f.logFormat == "json" || f.env.JSON)
 	follower := dbsync.NewFollower(s.Client, dbsync.FollowerConfig{
 		Name: name, Database: f.database.config, MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
 		CompareEvery: f.compareEvery, Takeover: f.takeover, Log: log,
 	})
 	if f.adminAddr != "" {
-		stop, err := serveAdmin(f.adminAddr, newAdminHandler(name, follower.Status), log)
+		stop, err := serveAdmin(f.adminAddr, newAdminHandler(name, follower.Status, f.env.LogMetrics()), log)
 		if err != nil {
 			return err
 		}
