@@ -92,6 +92,9 @@ const (
 	// backupGrace is how many extra backupPace intervals a node waits before it takes over a backup from an
 	// unreachable node.
 	backupGrace = 6
+	// backupStopTimeout is how long a shutdown waits for a canceled backup to remove its unfinished archive. A
+	// system call on a hung mount cannot be canceled, and may never return.
+	backupStopTimeout = 5 * time.Second
 )
 
 // backups runs the scheduled backups on this node. The nodes take turns by means of the backup record, which
@@ -119,7 +122,8 @@ func (b *backups) run(ctx context.Context) {
 	defer tick.Stop()
 	// dueSince is when this node first saw that a backup is due. It is zero while no backup is due.
 	var dueSince time.Time
-	for {
+	// If the probe hung, the node may have been closed in the meantime.
+	for ctx.Err() == nil {
 		old := b.node.BackupRecord()
 		state := backup.ParseState(old)
 		// A node that is not ready may have old data, and must leave the backup to the others.

@@ -45,3 +45,19 @@ func (j *jobs) stop() {
 	j.cancel()
 	j.goroutines.Wait()
 }
+
+// stopWithin is like stop, but returns false if a job is still running after the timeout.
+func (j *jobs) stopWithin(timeout time.Duration) bool {
+	stopped := make(chan struct{})
+	go func() {
+		j.stop()
+		close(stopped)
+	}()
+
+	select {
+	case <-stopped:
+		return true
+	case <-time.After(timeout):
+		return false
+	}
+}

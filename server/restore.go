@@ -9,6 +9,7 @@ import (
 	"runtime/debug"
 	"sync"
 
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/server/restore"
 	"github.com/pemba-authz/pemba/store/backup"
 )
@@ -66,6 +67,7 @@ func (c *Config) restores() bool {
 // suggest that a cluster has lost all its disks, and an empty replacement would wrongly look healthy.
 func (c *Config) bootstrapCheck() func(context.Context) error {
 	open := sync.OnceValues(func() (backup.Storage, error) { return backup.OpenStorage(c.Backup.To, backup.Options{}) })
+	listing := make(chan struct{}, 1)
 	return func(ctx context.Context) error {
 		if c.Restore.From != "" {
 			return fmt.Errorf("waiting for node %s to restore a backup (--restore-node-id)", cmp.Or(c.Restore.NodeID, c.NodeID))
@@ -76,7 +78,7 @@ func (c *Config) bootstrapCheck() func(context.Context) error {
 		storage, err := open()
 		archive := ""
 		if err == nil {
-			archive, err = backup.Any(ctx, storage)
+			archive, err = findArchive(ctx, storage, listing)
 		}
 		switch {
 		case archive != "":
@@ -90,7 +92,23 @@ func (c *Config) bootstrapCheck() func(context.Context) error {
 	}
 }
 
-// restore creates the data directory from Config.Restore.
+// findArchive is like backup.Any, but returns when ctx ends even if the storage is a hung mount. It holds the
+// semaphore until the storage responds, so that repeated attempts do not pile up blocked threads.
+func findArchive(ctx context.Context, storage backup.Storage, semaphore chan struct{}) (string, error) {
+	select {
+	case semaphore <- struct{}{}:
+	case <-ctx.Done():
+		return "", context.Cause(ctx)
+	}
+
+	return wait.For(ctx, func() (string, error) {
+		defer func() { <-semaphore }()
+		return backup.Any(ctx, storage)
+	})
+}
+
+// restore creates the data directory from Config.Restore. Once ctx has ended, it does not wait for the archive,
+// which may be on a hung mount.
 func (s *Server) restore(ctx context.Context) (err error) {
 	c := &s.config
 	var o backup.Options
@@ -100,12 +118,12 @@ func (s *Server) restore(ctx context.Context) (err error) {
 			return fmt.Errorf("--restore-identity: %w", err)
 		}
 	}
-	location, err := backup.Newest(ctx, c.Restore.From, o)
+	location, err := wait.For(ctx, func() (string, error) { return backup.Newest(ctx, c.Restore.From, o) })
 	if err != nil {
 		return fmt.Errorf("--restore-from: %w", err)
 	}
 	s.log.Info("restoring a backup because there is no cluster", "archive", location)
-	archive, err := backup.Open(ctx, location, o)
+	archive, err := wait.For(ctx, func() (*backup.Archive, error) { return backup.Open(ctx, location, o) })
 	if err != nil {
 		return fmt.Errorf("--restore-from: %w", err)
 	}

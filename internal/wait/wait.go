@@ -1,4 +1,4 @@
-// Package wait lets a goroutine wait for a change, or sleep until its context ends.
+// Package wait lets a goroutine wait for a change, a call or a delay, until its context ends.
 package wait
 
 import (
@@ -43,5 +43,28 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return ctx.Err() == nil
 	case <-ctx.Done():
 		return false
+	}
+}
+
+// For runs call in a new goroutine and returns its result. If ctx ends first, For returns the cause and leaves the
+// goroutine behind. It is for work that cannot be interrupted and needs no cleanup, such as reading from a network
+// file system that may hang.
+func For[T any](ctx context.Context, call func() (T, error)) (T, error) {
+	type result struct {
+		value T
+		err   error
+	}
+	done := make(chan result, 1)
+	go func() {
+		value, err := call()
+		done <- result{value, err}
+	}()
+
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-ctx.Done():
+		var zero T
+		return zero, context.Cause(ctx)
 	}
 }

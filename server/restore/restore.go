@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/internal/wait"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/store/backup"
 )
@@ -32,7 +33,9 @@ func Check(ctx context.Context, a *backup.Archive) error {
 // the loader also returns a command that tells the IAM layer that it was restored.
 func loader(ctx context.Context, a *backup.Archive) cluster.Loader {
 	return func(s *store.Store, id string) ([]store.Command, error) {
-		if err := a.Restore(ctx, s); err != nil {
+		// The archive may be on a hung mount. After an error, the caller discards the store.
+		_, err := wait.For(ctx, func() (struct{}, error) { return struct{}{}, a.Restore(ctx, s) })
+		if err != nil {
 			return nil, err
 		}
 		if _, hasIAM := s.Tenant(iam.Tenant); !hasIAM {
