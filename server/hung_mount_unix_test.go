@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -95,6 +96,16 @@ func TestHungMount_BlocksOnlyOneSearchForArchives(t *testing.T) {
 		_, err := findArchive(t.Context(), storage, semaphore)
 		harness.NoError(t, err)
 	})
+}
+
+func TestHungMount_IsNoReasonToCreateAnEmptyCluster(t *testing.T) {
+	// Listing a file fails, so the result is the same if the listing wins the race with the deadline.
+	config := Config{Backup: BackupConfig{To: harness.WriteFile(t, filepath.Join(t.TempDir(), "file"), "")}}
+
+	err := config.bootstrapCheck()(harness.Within(t, 0))
+	if err == nil || strings.Contains(err.Error(), "--bootstrap-empty") {
+		t.Errorf("got %v, want an error that does not suggest an empty cluster", err)
+	}
 }
 
 func TestHungMount_DoesNotPreventCancelingARestore(t *testing.T) {

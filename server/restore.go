@@ -84,6 +84,10 @@ func (c *Config) bootstrapCheck() func(context.Context) error {
 		case archive != "":
 			return fmt.Errorf("this node has no data, but --backup-to holds archives of another cluster, such as %s; "+
 				"mount the node's disk, restore with --restore-from, or create an empty cluster with --bootstrap-empty", archive)
+		case err != nil && ctx.Err() != nil:
+			// Do not suggest --bootstrap-empty, because the listing may be slow precisely because there are many archives.
+			return fmt.Errorf("this node has no data, and --backup-to did not list its archives in time: %w; "+
+				"check the mount or the network, and if this node had data, mount its disk or restore with --restore-from", err)
 		case err != nil && !errors.Is(err, os.ErrNotExist):
 			return fmt.Errorf("this node has no data and cannot tell whether --backup-to holds archives of an earlier cluster: %w; "+
 				"fix that, or create an empty cluster with --bootstrap-empty", err)
