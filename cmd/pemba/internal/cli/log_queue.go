@@ -33,6 +33,10 @@ type logQueue struct {
 	notices atomic.Pointer[slog.Logger]
 	// dropped counts all dropped lines.
 	dropped atomic.Uint64
+	// reported counts the dropped lines that drain has reported, which it does once the stream has caught up.
+	reported uint64
+	// size is the total length of the queued lines in bytes.
+	size atomic.Int64
 
 	// waitBudget is a token bucket of the time that Write may spend waiting, and was last refilled at refilledAt.
 	// A timeout alone would not be enough: a stream that takes 90 ms for each line would never reach it, but
@@ -42,11 +46,8 @@ type logQueue struct {
 
 	// mu guards the remaining fields. It is never held during a write to the stream.
 	mu sync.Mutex
-	// lines holds the queued lines, and size is their total length in bytes.
+	// lines holds the queued lines.
 	lines [][]byte
-	size  int
-	// unreported counts the lines that were dropped since the last notice.
-	unreported uint64
 	// drained is closed when the goroutine that runs drain ends. It is nil while there is no such goroutine.
 	drained chan struct{}
 }
@@ -76,12 +77,11 @@ func (q *logQueue) add(line []byte) (written <-chan struct{}, isFirst bool) {
 		q.drained = make(chan struct{})
 		go q.drain(bytes.Clone(line))
 		return q.drained, true
-	case q.size+len(line) <= maxQueuedLogBytes:
+	case int(q.size.Load())+len(line) <= maxQueuedLogBytes:
 		q.lines = append(q.lines, bytes.Clone(line))
-		q.size += len(line)
+		q.size.Add(int64(len(line)))
 	default:
 		q.dropped.Add(1)
-		q.unreported++
 	}
 	return nil, false
 }
@@ -107,28 +107,16 @@ func (q *logQueue) await(written <-chan struct{}) {
 func (q *logQueue) drain(line []byte) {
 	for hasLine := true; hasLine; line, hasLine = q.next() {
 		// Each line gets its own write, so that other writers to the same pipe cannot split it.
-		_, err := q.stream.Write(line)
-		if count := q.recordWrite(err); count > 0 {
+		if _, err := q.stream.Write(line); err != nil {
+			q.dropped.Add(1)
+			continue
+		}
+
+		if count := q.dropped.Load() - q.reported; count > 0 && q.size.Load() == 0 {
+			q.reported += count
 			q.notices.Load().Warn("dropped log lines because the log was too slow or could not be written", "count", count)
 		}
 	}
-}
-
-// recordWrite records the result of writing a line. Once the stream has caught up, it returns the number of
-// dropped lines that the caller must report.
-func (q *logQueue) recordWrite(err error) (toReport uint64) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-
-	switch {
-	case err != nil:
-		q.dropped.Add(1)
-		q.unreported++
-	case len(q.lines) == 0:
-		toReport = q.unreported
-		q.unreported = 0
-	}
-	return toReport
 }
 
 // next removes the oldest line from the queue. If there is none, it returns false, and drain must end.
@@ -145,7 +133,7 @@ func (q *logQueue) next() (line []byte, ok bool) {
 	line = q.lines[0]
 	q.lines[0] = nil
 	q.lines = q.lines[1:]
-	q.size -= len(line)
+	q.size.Add(-int64(len(line)))
 	return line, true
 }
 
