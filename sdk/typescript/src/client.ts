@@ -459,7 +459,7 @@ export class Client {
       startToken = part.consistencyToken;
       parts = [];
       if (changes.length > 0 || schemaChanged || heartbeats) {
-        const metadata = part.metadataJson ? JSON.parse(part.metadataJson) : undefined;
+        const metadata = part.metadataJson ? model.decodeContext(part.metadataJson) : undefined;
         yield { consistencyToken: part.consistencyToken, changes, schemaChanged, metadata };
       }
     }
@@ -689,7 +689,7 @@ function encodeWrite(write: Write) {
       ...(ifUnchangedSince === undefined ? [] : [{ updatesUnchangedSince: ifUnchangedSince }]),
       ...checks,
     ],
-    metadataJson: model.encodeContext(metadata),
+    metadataJson: model.encodeContext(metadata, "metadata"),
   };
 }
 

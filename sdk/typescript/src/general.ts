@@ -1,6 +1,6 @@
 // Prepares the requests of call and stream, using the generated method table.
 
-import { encodeContext, type Context } from "./model.js";
+import { stringifyObject } from "./json.js";
 import { METHODS, type Method } from "./wire.js";
 
 /** Describes a method that is not in the table, such as one of pemba.iam.v1. It may change data, so it is treated as a write. */
@@ -32,6 +32,5 @@ export function withField(message: object | undefined, path: string, value: unkn
 
 /** Converts a request to plain JSON values. It throws if JSON cannot represent a value. */
 export function encodeRequest(request: object): object {
-  if (typeof request !== "object" || request === null || Array.isArray(request)) throw new TypeError("a request must be an object");
-  return JSON.parse(encodeContext(request as Context)!);
+  return JSON.parse(stringifyObject("request", request, "string"));
 }

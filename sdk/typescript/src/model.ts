@@ -2,6 +2,7 @@
 // Each conversion rejects unknown properties, because a misspelled "expireTime" would grant access forever.
 
 import { itemError, noDecision, type PembaError } from "./errors.js";
+import { parseExactly, stringifyObject } from "./json.js";
 import type * as wire from "./wire.js";
 
 /** A resource that subjects can access, such as document:plan. */
@@ -15,9 +16,13 @@ export interface Subject extends ObjectRef {
   readonly relation?: string;
 }
 
+/** The values that a context can hold. Any other value, such as a promise or an instance of a class, causes a TypeError. */
 export type Json = null | boolean | number | bigint | string | Date | readonly Json[] | Context;
 
-/** Values for the parameters of caveats. Use a bigint for an integer above 2^53. */
+/**
+ * Values for the parameters of caveats. An undefined property is omitted.
+ * An integer of 2^53 or more must be a bigint, and is read as one. A number of that size may have been rounded, so it is valid only as a double.
+ */
 export type Context = { readonly [name: string]: Json | undefined };
 
 export interface Tuple {
@@ -147,14 +152,9 @@ export function encodeSubject({ type, id, relation, ...rest }: Subject) {
   return { type, id, relation };
 }
 
-export function encodeContext(context: Context | undefined): string | undefined {
-  if (context === undefined) return undefined;
-  return JSON.stringify(context, function (this: Context, name, value: unknown) {
-    // JSON.stringify would silently turn these values into null or {}.
-    const isLost = typeof value === "number" ? !Number.isFinite(value) : value instanceof Map || value instanceof Set;
-    if (isLost || (value === null && this[name] !== null)) throw new TypeError(`the value of "${name}" cannot be written as JSON`);
-    return typeof value === "bigint" ? String(value) : value;
-  });
+/** Encodes a context, or the metadata of a write. The field name is used only in errors. */
+export function encodeContext(context: Context | undefined, field = "context"): string | undefined {
+  return context === undefined ? undefined : stringifyObject(field, context, "number");
 }
 
 export function encodeCheck({ object, permission, subject, context, ...rest }: Check) {
@@ -195,7 +195,7 @@ export function encodeReviewQuery(query: ReviewQuery) {
 
 function encodeCaveat({ name, context, ...rest }: NonNullable<Tuple["caveat"]>) {
   rejectUnknown("a caveat", rest);
-  return { name, contextJson: encodeContext(context) };
+  return { name, contextJson: encodeContext(context, "caveat.context") };
 }
 
 export function encodeTuple({ object, relation, subject, caveat, expireTime, ...rest }: Tuple) {
@@ -226,6 +226,10 @@ export function encodeConsistency(consistency: Consistency): object {
   throw new TypeError(`a consistency must be "any", "latest", { atLeast: TOKEN } or { exactly: TOKEN }, and the token must not be empty`);
 }
 
+export function decodeContext(text: string): Context {
+  return parseExactly(text) as Context;
+}
+
 export function decodeSubject({ type, id, relation }: wire.Subject): Subject {
   return relation ? { type, id, relation } : { type, id };
 }
@@ -235,7 +239,7 @@ export function decodeTuple({ object, relation, subject, caveat, expireTime }: w
     object: { type: object!.type, id: object!.id },
     relation,
     subject: decodeSubject(subject!),
-    ...(caveat && { caveat: { name: caveat.name, context: JSON.parse(caveat.contextJson || "{}") } }),
+    ...(caveat && { caveat: { name: caveat.name, context: decodeContext(caveat.contextJson || "{}") } }),
     ...(expireTime && { expireTime: new Date(expireTime) }),
   };
 }

@@ -54,6 +54,7 @@ func TestTypeScript(t *testing.T) {
 	t.Parallel()
 	p := startNPMProject(t)
 	t.Run("Behavior", func(t *testing.T) { p.run(t, "node", "behavior.mjs") })
+	t.Run("JSON", func(t *testing.T) { p.run(t, "node", "json.mjs") })
 	t.Run("RecentNode", func(t *testing.T) {
 		node := recentProgram(t, "node")
 		// The script creates tenants, so it needs a fresh server.
