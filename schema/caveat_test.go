@@ -116,7 +116,7 @@ func TestCaveat_ValueOfTheWrongType(t *testing.T) {
 		{"list<int>", `{"a": 1}`, `v "{\"a\":1}": parameter v of caveat c must be a list<int>`},
 		{"list<int>", `[1, "x"]`, `v[1] "x": parameter v of caveat c must be an int, for example 42 or "42"`},
 		{"map<list<bool>>", `{"a": [true, 0]}`, `v.a[1] "0": parameter v of caveat c must be a bool, for example true`},
-		{"any", `1e400`, `v "1e400": parameter v of caveat c must be a JSON value without rounded numbers; send numbers beyond 2^53 as strings`},
+		{"any", `1e400`, `v "1e400": parameter v of caveat c must be a JSON value without rounded numbers; pass integers beyond 2^53 in a parameter of type int or uint`},
 		{"list<int>", "[" + strings.Repeat("0,", maxCaveatMemory) + "0]",
 			`v "...": parameter v of caveat c must be a value with at most 10000 elements, where 10 bytes of text count as one`},
 	} {

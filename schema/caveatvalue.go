@@ -29,7 +29,7 @@ type scalar struct {
 type scalarTypes map[string]scalar
 
 var scalars = scalarTypes{
-	"any":       {cel.DynType, "a JSON value without rounded numbers; send numbers beyond 2^53 as strings", toAny},
+	"any":       {cel.DynType, "a JSON value without rounded numbers; pass integers beyond 2^53 in a parameter of type int or uint", toAny},
 	"bool":      {cel.BoolType, "a bool, for example true", toBool},
 	"string":    {cel.StringType, "a string", toString},
 	"int":       {cel.IntType, "an int, for example 42 or \"42\"", toInt},
