@@ -23,6 +23,10 @@ type Check struct {
 	Permission string
 	Subject    tuple.Subject
 	// Context supplies values for the parameters of caveats. It must be encodable as JSON.
+	//
+	// A float64 of 2^53 or more may be a rounded ID, so only a parameter of type double accepts it. Decode
+	// IDs as int64 or json.Number. encoding/json decides how structs and custom marshalers are encoded, so
+	// a rounded number inside them is not detected. See [tuple.MarkRounded].
 	Context map[string]any
 	// ContextualTuples holds tuples that this request treats as if they were stored.
 	ContextualTuples []tuple.Tuple

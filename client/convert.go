@@ -21,7 +21,7 @@ func contextText(field string, context map[string]any) (string, error) {
 	if len(context) == 0 {
 		return "", nil
 	}
-	text, err := json.Marshal(context)
+	text, err := json.Marshal(tuple.MarkRounded(context))
 	if err != nil {
 		return "", invalidField(field, fmt.Errorf("the context is not valid JSON: %w", err))
 	}

@@ -145,7 +145,7 @@ func (x *explainer) caveat(sh *shape, t *tuple.Tuple, f *inspectedTuple) *Caveat
 			args[name] = "(" + numfmt.Thousands(n) + " bytes)"
 		}
 	}
-	return &CaveatUse{Name: t.Caveat, Expression: clip(c.Body()), Context: canonical(args),
+	return &CaveatUse{Name: t.Caveat, Expression: clip(c.Body()), Context: canonical(tuple.MarkRounded(args)),
 		Outcome: s.Outcome, Missing: s.Missing, Err: s.Err}
 }
 

@@ -166,7 +166,7 @@ func withoutEllipsis(s tuple.Subject) tuple.Subject {
 // contextOf encodes a caveat context as JSON and decodes it again, so that its values have the same types as
 // on a server. It returns false if the context is invalid or too large.
 func contextOf(context map[string]any) (map[string]any, bool) {
-	text, err := json.Marshal(context)
+	text, err := json.Marshal(tuple.MarkRounded(context))
 	if err != nil || len(text) > maxContext {
 		return nil, false
 	}

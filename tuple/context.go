@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 )
 
 // OmittedContext is a placeholder for a caveat context that is too large to include in an audit record, an
@@ -48,6 +49,20 @@ func CanonicalContext(data []byte) (string, error) {
 		return bad("a stored context can have at most 65,536 bytes")
 	}
 	return string(bytes.TrimSuffix(b.Bytes(), []byte("\n"))), nil
+}
+
+// EncodeContext returns the canonical text of a caveat context, for use as Tuple.Context. It returns "" for an
+// empty context. Prefer it to json.Marshal, which makes a rounded number look exact; see [MarkRounded].
+func EncodeContext(context map[string]any) (string, error) {
+	if len(context) == 0 {
+		return "", nil
+	}
+
+	text, err := json.Marshal(MarkRounded(context))
+	if err != nil {
+		return "", fmt.Errorf("the context is not JSON: %w", err)
+	}
+	return CanonicalContext(text)
 }
 
 // DecodeContext decodes a caveat context, which must be a JSON object with at most 32 levels of nesting.

@@ -66,7 +66,7 @@ type Tuple struct {
 	// Caveat is the name of the condition under which the tuple applies, or empty if it has none.
 	Caveat string
 	// Context holds values for the caveat's parameters as a JSON object in canonical form (see
-	// CanonicalContext). It is empty if the tuple supplies no values.
+	// EncodeContext and CanonicalContext). It is empty if the tuple supplies no values.
 	Context string
 	// ExpireTime is when the tuple expires. Set it with [ExpireAt]. The zero value means never.
 	ExpireTime Expiry

@@ -130,7 +130,7 @@ func isInvalidInOpenFGA(e *authz.Error, key *fga.TupleKey) bool {
 // hasRoundedNumber reports whether v contains a number that may be the result of rounding an integer.
 func hasRoundedNumber(v *structpb.Value) bool {
 	nested := slices.AppendSeq(slices.Clone(v.GetListValue().GetValues()), maps.Values(v.GetStructValue().GetFields()))
-	return math.Abs(v.GetNumberValue()) > authz.MaxExactInteger || slices.ContainsFunc(nested, hasRoundedNumber)
+	return math.Abs(v.GetNumberValue()) > tuple.MaxExactInteger || slices.ContainsFunc(nested, hasRoundedNumber)
 }
 
 // A keyError wraps the cause of an *authz.Error to record which tuple of the request was rejected.

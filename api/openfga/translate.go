@@ -123,7 +123,7 @@ func tupleOf(ctx context.Context, key *fga.TupleKey) (t tuple.Tuple, err *authz.
 	if err != nil || values == nil {
 		return t, err
 	}
-	text, encodeErr := json.Marshal(authz.MarkRounded(values))
+	text, encodeErr := json.Marshal(tuple.MarkRounded(values))
 	if encodeErr == nil {
 		t.Context, encodeErr = tuple.CanonicalContext(text)
 	}

@@ -63,7 +63,7 @@ func jsonOf(s *structpb.Struct) string {
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
 	// Encoding cannot fail, because AsMap returns only values that JSON can represent.
-	_ = encoder.Encode(authz.MarkRounded(s.AsMap()))
+	_ = encoder.Encode(tuple.MarkRounded(s.AsMap()))
 	return strings.TrimSuffix(text.String(), "\n")
 }
 
@@ -115,10 +115,11 @@ func protoValue(v any) *structpb.Value {
 		return structpb.NewListValue(list)
 	case json.Number:
 		// A Struct stores numbers as doubles. An integer that could lose precision is sent as a string,
-		// which caveats accept too.
+		// which a numeric parameter accepts too. If it is written back into a parameter of type any, it
+		// stays a string, and no longer equals the number.
 		f, err := v.Float64()
 		isInteger := !strings.ContainsAny(string(v), ".eE")
-		if err != nil || isInteger && math.Abs(f) > authz.MaxExactInteger {
+		if err != nil || isInteger && math.Abs(f) > tuple.MaxExactInteger {
 			return structpb.NewStringValue(string(v))
 		}
 		return structpb.NewNumberValue(f)

@@ -165,7 +165,7 @@ func marshalContext(context map[string]any) ([]byte, error) {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(context)
+	err := encoder.Encode(tuple.MarkRounded(context))
 	return bytes.TrimSpace(text.Bytes()), err
 }
 

@@ -122,6 +122,17 @@ func TestLog_OmitsContextThatCannotBeSentAgain(t *testing.T) {
 	}
 }
 
+// In plain digits, a number that the check rejected as rounded would be accepted in a replay.
+func TestLog_MarksRoundedNumbers(t *testing.T) {
+	e := checkOf("a")
+	e.Context = map[string]any{"id": 1e18}
+
+	checks, _ := readAll(t, written(t, Config{Context: true}, e))
+	if got, want := checks[0].Context, `{"id":1e+18}`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func TestSample(t *testing.T) {
 	sample, err := ParseSample("allowed=0.25,denied=1,list=0")
 	if err != nil {

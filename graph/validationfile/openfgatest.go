@@ -188,7 +188,7 @@ func isAllowed(d graph.Decision, missing []string, err error) (bool, error) {
 
 // contextValues converts a context that was decoded from YAML to the types that JSON decodes to.
 func contextValues(values map[string]any) (map[string]any, error) {
-	text, err := contextText(values)
+	text, err := tuple.EncodeContext(values)
 	if text == "" {
 		return nil, err
 	}

@@ -3,7 +3,6 @@ package validationfile
 import (
 	"bytes"
 	"encoding/csv"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -34,23 +33,11 @@ func (s openFGATuple) parse() (t tuple.Tuple, err error) {
 	if err != nil {
 		return t, err
 	}
-	t.Context, err = contextText(s.Condition.Context)
+	t.Context, err = tuple.EncodeContext(s.Condition.Context)
 	if err != nil {
 		return t, err
 	}
 	return t, t.Validate()
-}
-
-// contextText returns a context as canonical JSON. It returns "" for an empty context.
-func contextText(values map[string]any) (string, error) {
-	if len(values) == 0 {
-		return "", nil
-	}
-	text, err := json.Marshal(values)
-	if err != nil {
-		return "", fmt.Errorf("the context is not JSON: %w", err)
-	}
-	return tuple.CanonicalContext(text)
 }
 
 // readTuples returns the inline tuples of an OpenFGA store file, followed by the tuples in the given files.

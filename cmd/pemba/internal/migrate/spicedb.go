@@ -3,7 +3,6 @@ package migrate
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
@@ -17,7 +16,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/client/bulk"
 	"github.com/pemba-authz/pemba/client/failover"
@@ -317,14 +315,7 @@ func tupleOfRelationship(r *v1.Relationship) (t tuple.Tuple, err error) {
 
 // contextText converts a caveat context to the text form used in tuples. It returns "" for an empty context.
 func contextText(values *structpb.Struct) (string, error) {
-	if len(values.GetFields()) == 0 {
-		return "", nil
-	}
-	text, err := json.Marshal(authz.MarkRounded(values.AsMap()))
-	if err != nil {
-		return "", err
-	}
-	return tuple.CanonicalContext(text)
+	return tuple.EncodeContext(values.AsMap())
 }
 
 // explain converts a gRPC error from the source to a plain error with a hint. It drops the gRPC status, so

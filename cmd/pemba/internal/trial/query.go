@@ -109,7 +109,7 @@ func contextText(context *structpb.Struct) string {
 	if len(context.GetFields()) == 0 {
 		return ""
 	}
-	text, _ := json.Marshal(context.AsMap()) // AsMap returns only values that JSON can express.
+	text, _ := json.Marshal(tuple.MarkRounded(context.AsMap())) // AsMap returns only values that JSON can express.
 	return string(text)
 }
 
