@@ -469,6 +469,8 @@ export class Client {
    * Calls any API method with the JSON described in docs/reference/api.md. The client adds the tenant and the consistency, unless the
    * request has them. A streaming method's messages are merged into one response. A method that changes data is never retried once a node
    * may have started it. The call throws UNKNOWN_OUTCOME instead.
+   *
+   * The request can hold the same types as a context, so copy an instance of a class to a plain object. A bigint is sent as a string.
    */
   async call<Name extends MethodName>(name: Name, request: object = {}, options: GeneralOptions = {}): Promise<ResponseOf<Name>> {
     const { method, call, send } = this.#general(name, request, options);

@@ -76,6 +76,14 @@ test("reads large integers as bigints, and nothing else", async () => {
   }
 });
 
+test("call rejects an instance of a class, because a filter without its getters would match more tuples", async () => {
+  class Filter {
+    type = "document";
+    get id() { return "json"; }
+  }
+  await assert.rejects(client.call("TupleService/Read", { filter: new Filter() }), /request\.filter is an instance of Filter/);
+});
+
 test("call sends a bigint as a string, even if it has toJSON", async (t) => {
   BigInt.prototype.toJSON = function () { return Number(this); };
   t.after(() => delete BigInt.prototype.toJSON);
