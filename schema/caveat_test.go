@@ -95,10 +95,13 @@ func TestCaveat_EveryParameterType(t *testing.T) {
 }
 
 func TestCaveat_ValueOfTheWrongType(t *testing.T) {
+	const rounded = "; this number may have been rounded, so write an integer beyond 2^53 as a string of its original digits"
+
 	for _, c := range []struct{ typ, value, want string }{
 		{"int", `"five"`, `v "five": parameter v of caveat c must be an int, for example 42 or "42"`},
 		{"int", `1.5`, `v "1.5": parameter v of caveat c must be an int, for example 42 or "42"`},
-		{"int", `9007199254740993.0`, `v "9007199254740993.0": parameter v of caveat c must be an int, for example 42 or "42"`},
+		{"int", `9007199254740993.0`, `v "9007199254740993.0": parameter v of caveat c must be an int, for example 42 or "42"` + rounded},
+		{"list<uint>", `[1e+18]`, `v[0] "1e+18": parameter v of caveat c must be a uint, for example 42 or "42"` + rounded},
 		{"int", `9223372036854775808`, `v "9223372036854775808": parameter v of caveat c must be an int, for example 42 or "42"`},
 		{"int", `1e999999999`, `v "1e999999999": parameter v of caveat c must be an int, for example 42 or "42"`},
 		{"int", `null`, `v "null": parameter v of caveat c must be an int, for example 42 or "42"`},
@@ -116,7 +119,8 @@ func TestCaveat_ValueOfTheWrongType(t *testing.T) {
 		{"list<int>", `{"a": 1}`, `v "{\"a\":1}": parameter v of caveat c must be a list<int>`},
 		{"list<int>", `[1, "x"]`, `v[1] "x": parameter v of caveat c must be an int, for example 42 or "42"`},
 		{"map<list<bool>>", `{"a": [true, 0]}`, `v.a[1] "0": parameter v of caveat c must be a bool, for example true`},
-		{"any", `1e400`, `v "1e400": parameter v of caveat c must be a JSON value without rounded numbers; pass integers beyond 2^53 in a parameter of type int or uint`},
+		{"any", `1e400`,
+			`v "1e400": parameter v of caveat c must be a JSON value without rounded numbers; pass integers beyond 2^53 in a parameter of type int or uint`},
 		{"list<int>", "[" + strings.Repeat("0,", maxCaveatMemory) + "0]",
 			`v "...": parameter v of caveat c must be a value with at most 10000 elements, where 10 bytes of text count as one`},
 	} {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"math"
 	"math/big"
 	"net/netip"
 	"regexp"
@@ -120,9 +119,6 @@ func (c *CompiledCaveat) CheckMigrated(context map[string]any) error {
 	}
 	for _, name := range slices.Sorted(maps.Keys(context)) {
 		if err := c.ValidateArg(name, context[name]); err != nil {
-			if c.HasParam(name) && hasRoundedInteger(new(c.params[name]), context[name]) {
-				return fmt.Errorf("%w; write an integer beyond 2^53 as a string, because the API rounds such numbers", err)
-			}
 			return err
 		}
 		for typ, value := range elementsOf(new(c.params[name]), context[name]) {
@@ -135,18 +131,6 @@ func (c *CompiledCaveat) CheckMigrated(context map[string]any) error {
 		return fmt.Errorf("caveat %s exceeds pemba's evaluation limits with this context (%w); store smaller values", c.Name(), err)
 	}
 	return nil
-}
-
-// hasRoundedInteger reports whether an argument contains an int or uint that would lose precision as a
-// double. Only JSON numbers are affected, not strings.
-func hasRoundedInteger(param *ParamType, argument any) bool {
-	for typ, value := range elementsOf(param, argument) {
-		n, _ := value.(json.Number)
-		if f, _ := n.Float64(); math.Abs(f) > maxExact && (typ.Name == "int" || typ.Name == "uint") {
-			return true
-		}
-	}
-	return false
 }
 
 // valueDifference explains why OpenFGA or SpiceDB may treat a value differently from pemba. It returns "" if

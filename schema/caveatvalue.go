@@ -10,11 +10,14 @@ import (
 	"net/netip"
 	"regexp"
 	"strconv"
+	"strings"
 	"time"
 
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/common/types"
 	"cel.dev/cel-go/common/types/ref"
+
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // A scalar is a parameter type other than list and map.
@@ -112,7 +115,22 @@ func (s scalarTypes) convert(t *ParamType, v any) (ref.Val, error) {
 	if out, ok := s[t.Name].convert(v); ok {
 		return out, nil
 	}
-	return nil, &conversionError{value: v, want: s[t.Name].want}
+
+	want := s[t.Name].want
+	if (t.Name == "int" || t.Name == "uint") && mayBeRounded(v) {
+		// Without this warning, the example would suggest quoting the rounded number, which is another ID.
+		want += "; this number may have been rounded, so write an integer beyond 2^53 as a string of its original digits"
+	}
+	return nil, &conversionError{value: v, want: want}
+}
+
+// mayBeRounded reports whether v is a floating-point number beyond tuple.MaxExactInteger.
+func mayBeRounded(v any) bool {
+	f, _ := v.(float64)
+	if n, ok := v.(json.Number); ok && strings.ContainsAny(n.String(), ".eE") {
+		f, _ = n.Float64() // An overflow results in infinity.
+	}
+	return math.Abs(f) > tuple.MaxExactInteger && !math.IsInf(f, 0)
 }
 
 func (s scalarTypes) convertList(t *ParamType, v any) (ref.Val, error) {
@@ -177,10 +195,6 @@ func toString(v any) (ref.Val, bool) {
 	return types.String(s), ok
 }
 
-// maxExact is the largest integer that a double represents unambiguously. Beyond it, different
-// integers round to the same double.
-const maxExact = 1<<53 - 1
-
 // decimal matches the text of a number. Unlike strconv, it excludes "NaN", "Inf" and other bases.
 var decimal = regexp.MustCompile(`^[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?$`)
 
@@ -217,7 +231,7 @@ func integerText(v any) (string, bool) {
 		f, _ = precise.Float64()
 		isFloat = true
 	}
-	if !isFloat || f != math.Trunc(f) || math.Abs(f) > maxExact {
+	if !isFloat || f != math.Trunc(f) || math.Abs(f) > tuple.MaxExactInteger {
 		return "", false
 	}
 	return strconv.FormatInt(int64(f), 10), true
@@ -307,7 +321,7 @@ func toAny(v any) (ref.Val, bool) {
 	case json.Number:
 		return anyNumber(v)
 	case float64:
-		return types.Double(v), math.Abs(v) <= maxExact
+		return types.Double(v), math.Abs(v) <= tuple.MaxExactInteger
 	case []any:
 		out := make([]ref.Val, len(v))
 		for i, e := range v {
@@ -334,12 +348,12 @@ func toAny(v any) (ref.Val, bool) {
 
 // anyNumber converts n to a double or, if that would round an integer, to an int or a uint.
 func anyNumber(n json.Number) (ref.Val, bool) {
-	if i, err := strconv.ParseInt(n.String(), 10, 64); err == nil && (i > maxExact || i < -maxExact) {
+	if i, err := strconv.ParseInt(n.String(), 10, 64); err == nil && (i > tuple.MaxExactInteger || i < -tuple.MaxExactInteger) {
 		return types.Int(i), true
 	}
-	if u, err := strconv.ParseUint(n.String(), 10, 64); err == nil && u > maxExact {
+	if u, err := strconv.ParseUint(n.String(), 10, 64); err == nil && u > tuple.MaxExactInteger {
 		return types.Uint(u), true
 	}
 	f, err := n.Float64()
-	return types.Double(f), err == nil && math.Abs(f) <= maxExact
+	return types.Double(f), err == nil && math.Abs(f) <= tuple.MaxExactInteger
 }
