@@ -150,7 +150,8 @@ const maxConnWait = connectTimeout / 2
 // connection instead would also lock out callers that are about to present credentials.
 //
 // In a burst, even the oldest connection is about to present credentials. So a connection that would evict a
-// young one from its own network waits instead. It is not read while it waits, so it needs no buffers.
+// young one from its own network waits instead. It is not read while it waits, so only the kernel buffers its
+// data. A network whose connections do not go on to authenticate falls back to eviction; see isFloodingLocked.
 //
 // A trusted proxy carries requests for many clients, so the per-address limit would be too low for it.
 // Instead, all trusted proxies together get the share of one authenticated caller. Once that share is used
@@ -171,6 +172,8 @@ type connTable struct {
 	// Each open connection without an owner is in either waiting or anonymous.
 	waiting, anonymous connQueues
 	nAnonymous         int
+	// ended counts each network's connections that have recently ended unauthenticated. It has at most limit entries.
+	ended map[string]*recentCount
 	// evicted holds the connections that unlock must close.
 	evicted []*conn
 	// isSweeping is true while a timer is set to call sweep.
@@ -206,6 +209,7 @@ func newConnTable(limit int, proxies Proxies, rejections *rejectionLog) *connTab
 		clients: &budget{Budget: work.Budget{Name: "connections", Size: size}, pool: ClientPool, reason: apierr.ConnectionLimitExceeded},
 		limit:   limit, maxAnonymous: anonymous, rejections: rejections, proxies: proxies,
 		open: map[*conn]struct{}{}, waiting: connQueues{}, anonymous: connQueues{},
+		ended: map[string]*recentCount{},
 	}
 }
 
@@ -263,18 +267,23 @@ func (t *connTable) advanceLocked(network string) {
 	for len(t.waiting[network]) > 0 {
 		next := t.waiting[network][0]
 		wouldEvictYoung := t.hasUsedShareLocked(network) && time.Since(t.anonymous[network][0].admittedAt) < maxConnWait
-		if wouldEvictYoung && time.Since(next.acceptedAt) < maxConnWait {
+		if wouldEvictYoung && time.Since(next.acceptedAt) < maxConnWait && !t.isFloodingLocked(network) {
 			return
 		}
 		t.admitLocked(next)
 	}
 }
 
-// hasUsedShareLocked reports whether a network has used up its share of the anonymous connections. Even
-// legitimate clients start out anonymous, so the share is as large as an authenticated owner's.
+// shareLocked returns how many anonymous connections a network may have. Even legitimate clients start out
+// anonymous, so the share is as large as an authenticated owner's.
+func (t *connTable) shareLocked(network string) int64 {
+	others := t.nAnonymous - len(t.anonymous[network])
+	return max(work.Share(work.OwnerPart, int64(t.maxAnonymous), int64(others), 0), 1)
+}
+
+// hasUsedShareLocked reports whether a network has used up its share of the anonymous connections.
 func (t *connTable) hasUsedShareLocked(network string) bool {
-	held := len(t.anonymous[network])
-	return int64(held) >= max(work.Share(work.OwnerPart, int64(t.maxAnonymous), int64(t.nAnonymous-held), 0), 1)
+	return int64(len(t.anonymous[network])) >= t.shareLocked(network)
 }
 
 // admitLocked turns a waiting connection into an anonymous one. If c's network has used up its share, it evicts
@@ -358,6 +367,7 @@ func (t *connTable) removeLocked(c *conn) {
 	case c.admittedAt.IsZero():
 		t.waiting.remove(c)
 	default:
+		t.countEndedLocked(c.peer.network)
 		t.removeAnonymousLocked(c)
 	}
 }

@@ -143,10 +143,12 @@ func TestConnections_OfABurstWaitForEachOther(t *testing.T) {
 		for i, c := range burst {
 			wantStates(t, burst, max(48-i, 0), 0)
 			harness.NoError(t, table.await(t.Context(), c))
+			// Five connections end unauthenticated, which is just under half of the share.
+			if i%12 != 0 {
+				harness.NoError(t, table.assign(c, work.Tenant("shop")))
+			}
 			if i%2 == 0 {
 				table.remove(c)
-			} else {
-				harness.NoError(t, table.assign(c, work.Tenant("shop")))
 			}
 		}
 	})
@@ -154,13 +156,13 @@ func TestConnections_OfABurstWaitForEachOther(t *testing.T) {
 
 func TestConnections_WaitOnlyForYoungOnesAndNotForLong(t *testing.T) {
 	withTable(t, func(t *testing.T, table *connTable, connect func(string, int) []*conn) {
-		idle := connect("192.0.2.1", 12)
+		idle := connect("192.0.2.1", 4)
 		<-time.After(time.Second + time.Millisecond)
 		burst := connect("192.0.2.1", 13)
 		var err error
 		go func() { err = table.await(t.Context(), burst[12]) }()
 		<-time.After(maxConnWait - time.Second)
-		wantStates(t, idle, 0, 12)
+		wantStates(t, idle, 0, 4)
 		wantStates(t, burst, 1, 0)
 		<-time.After(time.Second)
 		wantStates(t, burst, 0, 1)
@@ -173,11 +175,11 @@ func TestConnections_WaitOnlyForYoungOnesAndNotForLong(t *testing.T) {
 
 func TestConnections_ThatWaitMakeRoomForOtherAddresses(t *testing.T) {
 	withTable(t, func(t *testing.T, _ *connTable, connect func(string, int) []*conn) {
-		flood := connect("192.0.2.1", 100)
-		wantStates(t, flood, 52, 36)
+		flood := connect("192.0.2.1", 62)
+		wantStates(t, flood, 50, 0)
 		wantStates(t, connect("192.0.2.2", 3), 0, 0)
-		wantStates(t, connect("192.0.2.2", 7), 7, 0)
-		wantStates(t, flood, 42, 46)
+		wantStates(t, connect("192.0.2.2", 3), 3, 0)
+		wantStates(t, flood, 46, 4)
 	})
 }
 

@@ -146,7 +146,8 @@ var limitSections = []struct {
 			{"anonymous connections, which have not sent valid credentials yet; at the limit, a new address evicts one immediately",
 				"1/4 of all connections, so 3/16 for one address; half of that with `--oidc-issuer`", fixed, ConnectionLimitExceeded},
 			{"how long a new connection beyond its address's share waits, unread, before the address's oldest anonymous connection is closed",
-				"up to {api/guard.maxConnWait}, while the total limit has room", fixed, ConnectionLimitExceeded},
+				"up to {api/guard.maxConnWait}, while the total limit has room; " +
+					"no wait if half of the share has ended unauthenticated within {api/guard.floodWindow}", fixed, ConnectionLimitExceeded},
 			{"bytes in large messages, separately for queries, writes and unread responses",
 				"{bytes api/guard.defaultBytes}, or 1/{api/guard.queryDivisor}, 1/{api/guard.writeDivisor} and " +
 					"1/{api/guard.responseDivisor} of the memory", "`--memory-limit`", Overloaded},
