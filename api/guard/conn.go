@@ -381,6 +381,7 @@ func (t *connTable) removeAnonymousLocked(c *conn) {
 // gRPC's own handshake fails, because gRPC then closes the socket directly.
 //
 // It also admits the waiting connections of networks whose share has grown, or whose oldest connection has aged.
+// Finally, it closes the connections whose unread responses block their owner.
 func (t *connTable) sweep() {
 	t.mu.Lock()
 	open := slices.Collect(maps.Keys(t.open))
@@ -397,6 +398,8 @@ func (t *connTable) sweep() {
 			t.remove(c)
 		}
 	}
+
+	t.closeStalled(open)
 }
 
 // isClosed reports whether Close has been called on a socket. It makes no system call.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
@@ -76,6 +77,10 @@ func (c *call) newOutgoing(data mem.BufferSlice, size int) (*outgoing, error) {
 	}
 	c.responseBytes += held
 	c.unsent++
+	if c.method.IsStream && c.unsent == 1 {
+		c.unreadSince = time.Now()
+	}
+
 	// A unary call has only one response, so it can use c.response and avoid an allocation.
 	o := &c.response
 	if c.method.IsStream {
@@ -164,13 +169,14 @@ func (o *outgoing) Free() {
 	isDropped := !o.wasFreed.Swap(true) && o.call.transport.Context().Err() != nil
 	o.Buffer.Free()
 	if (o.refs.Add(-1) == 0 || isDropped) && !o.isReleased.Swap(true) {
-		o.call.releaseResponse(o.held)
+		o.call.releaseResponse(o.held, isDropped)
 	}
 }
 
 // releaseResponse releases the bytes reserved for a response that gRPC has freed. If this was the last queued
-// response and the handler has returned, it also releases the call's remaining resources.
-func (c *call) releaseResponse(held int64) {
+// response and the handler has returned, it also releases the call's remaining resources. A response that gRPC has
+// dropped is no sign that the client is reading.
+func (c *call) releaseResponse(held int64, isDropped bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hasEnded && !c.isLingering { // everything was released when the connection closed
@@ -179,6 +185,10 @@ func (c *call) releaseResponse(held int64) {
 	c.responseBytes -= held
 	c.pool.responseBytes.Release(c.owner, held)
 	c.unsent--
+	if c.unsent > 0 && !isDropped {
+		c.unreadSince = time.Now()
+	}
+
 	if c.unsent == 0 && c.hasEnded {
 		c.releaseResponsesLocked()
 	}

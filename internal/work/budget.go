@@ -108,6 +108,15 @@ func (b *Budget) Take(owner Owner, n int64) error {
 	return b.rejectionLocked(owner, n)
 }
 
+// Fits reports whether n more units would fit into an owner's share. It takes nothing.
+func (b *Budget) Fits(owner Owner, n int64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	held, share := b.shareLocked(owner)
+	return held+n <= share
+}
+
 // Force takes n units even if that exceeds the owner's share. It is for memory that is already allocated. The
 // excess counts only against this owner, so that it cannot starve the others.
 func (b *Budget) Force(owner Owner, n int64) {

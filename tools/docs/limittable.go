@@ -124,6 +124,8 @@ var limitSections = []struct {
 				"{api/guard.maxObjects}, or one for each {bytes api/guard.bytesPerObject} that the API allows in a request", fixed, RequestTooLarge},
 			{"time for a client to send or read one message; a slow reader gets `SLOW_READER`, and a slow HTTP request `INVALID_REQUEST`",
 				"{api/guard.defaultStall}", fixed, DeadlineExceeded},
+			{"time until a connection with unread responses is closed, if their owner is over its budget and it is not from a trusted proxy",
+				"{api/guard.defaultStall}", fixed, SlowReader},
 			{"a list that is returned as one JSON document", "{bytes api/guard.maxBufferedResponse}", "`--memory-limit`", ResponseTooLarge},
 			{"timeout for a unary call without a deadline", "{api/guard.defaultWait}", "the call's deadline", DeadlineExceeded},
 			{"rate limit per caller, in requests per second", "none by default", "`rate-limit=` in `--keys-file`", RateLimitExceeded},
