@@ -13,6 +13,10 @@ const (
 	queryDivisor         = 24
 )
 
+// issuerWaitDivisor sizes the budget of the calls that wait for an issuer's keys. Like the guard's pools for anonymous
+// callers, it is not part of the sum above.
+const issuerWaitDivisor = 8
+
 // maxDecisionCache limits the default size of the decision cache, in bytes.
 const maxDecisionCache = 64 << 20
 

@@ -46,7 +46,9 @@ func openCallers(log *slog.Logger, c *Config) (*callers, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &callers{table: table, tokens: newIDTokens(log, c.OIDC), isEdge: c.Edge.IsEnabled(), now: time.Now}, nil
+
+	tokens := newIDTokens(log, c.OIDC, c.budgetedMemory()/issuerWaitDivisor)
+	return &callers{table: table, tokens: tokens, isEdge: c.Edge.IsEnabled(), now: time.Now}, nil
 }
 
 // useClock makes keys and ID tokens expire by the node's time instead of the wall clock. Call it before the first client

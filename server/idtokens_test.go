@@ -11,14 +11,16 @@ import (
 
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/iam/oidc/oidctest"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 func TestIDTokens_AreVerifiedAgain(t *testing.T) {
 	issuer := oidctest.New(t)
-	tokens := newIDTokens(discard, OIDCConfig{Issuer: issuer.URL, Audience: "pemba"})
+	tokens := newIDTokens(discard, OIDCConfig{Issuer: issuer.URL, Audience: "pemba"}, 0)
 	token := issuer.Token(map[string]any{"sub": "ann", "aud": "pemba", "exp": time.Now().Add(time.Hour).Unix()})
 	first, err := tokens.verify(t.Context(), token)
 	if err != nil {
@@ -182,5 +184,22 @@ func TestIDTokens_CanHave1000Groups(t *testing.T) {
 	}
 	if _, err := healthpb.NewHealthClient(c.conn).Check(c.as(token), &healthpb.HealthCheckRequest{}); status.Code(err) != codes.InvalidArgument {
 		t.Errorf("long headers without authentication: %v", err)
+	}
+}
+
+// The first call has to wait for the keys. All of its headers count against the limit, not only its token.
+func TestIDTokens_ThatWaitForKeysHaveAMemoryLimit(t *testing.T) {
+	issuer := oidctest.New(t)
+	config := OIDCConfig{Issuer: issuer.URL, Audience: "pemba"}
+
+	for padding, want := range map[int]codes.Code{0: codes.OK, 100 << 10: codes.Unavailable} {
+		s := open(t, Config{OIDC: config, KeysFile: writeFile(t, "oidc:sub=ann scopes=check")})
+		s.callers.tokens = newIDTokens(discard, config, 256<<10)
+		c := dial(t, s)
+
+		ctx := metadata.AppendToOutgoingContext(c.as(idToken(issuer, nil)), "padding", strings.Repeat("x", padding))
+		if _, err := pb.NewCallerServiceClient(c.conn).WhoAmI(ctx, &pb.WhoAmIRequest{}); status.Code(err) != want {
+			t.Errorf("with a header of %d bytes: got %v, want %v", padding, err, want)
+		}
 	}
 }

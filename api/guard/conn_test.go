@@ -173,6 +173,20 @@ func TestConnections_WaitOnlyForYoungOnesAndNotForLong(t *testing.T) {
 	})
 }
 
+func TestConnections_DoNotWaitForLongBehindASlowBurst(t *testing.T) {
+	withTable(t, func(t *testing.T, table *connTable, connect func(string, int) []*conn) {
+		burst := connect("192.0.2.1", 25)
+		<-time.After(maxConnWait - time.Second)
+		for _, c := range burst[:12] {
+			harness.NoError(t, table.assign(c, work.Tenant("shop")))
+		}
+		wantStates(t, burst, 1, 0)
+
+		<-time.After(time.Second)
+		wantStates(t, burst, 0, 1)
+	})
+}
+
 func TestConnections_ThatWaitMakeRoomForOtherAddresses(t *testing.T) {
 	withTable(t, func(t *testing.T, _ *connTable, connect func(string, int) []*conn) {
 		flood := connect("192.0.2.1", 62)

@@ -95,6 +95,20 @@ func requestWeight(ctx context.Context) int64 {
 	return int64(1 + size/smallMessage)
 }
 
+// UnchargedBytes estimates how much memory a client can tie up with the request in ctx while the Authenticator runs.
+// No budget covers the request yet, so an Authenticator that blocks must limit that memory itself.
+func UnchargedBytes(ctx context.Context) int {
+	// In a map, small headers take about three times their size.
+	const headerFactor = 3
+
+	if c := callOf(ctx); c != nil && c.http != nil {
+		return len(c.http.request.RequestURI) + headerFactor*headerBytes(metadata.MD(c.http.request.Header))
+	}
+
+	// gRPC accepts a window of data before the handler reads any.
+	return streamWindow + headerFactor*smallMessage*int(requestWeight(ctx))
+}
+
 // headerBytes returns the size of headers as HTTP/2 counts it (RFC 9113, 6.5.2).
 func headerBytes(headers metadata.MD) (size int) {
 	const fieldOverhead = 32

@@ -155,6 +155,8 @@ var limitSections = []struct {
 					"1/{api/guard.responseDivisor} of the memory", "`--memory-limit`", Overloaded},
 			{"memory of large checks and lists, and of schemas that are being validated",
 				"1/{server.queryDivisor} of the memory", "`--memory-limit`", Overloaded},
+			{"memory of calls that wait for the keys of `--oidc-issuer`; additional calls succeed only if a cached key verifies their token",
+				"1/{server.issuerWaitDivisor} of the memory", "`--memory-limit`", IssuerUnavailable},
 			{"writes queued for the log", "{bytes commitlog/queue.maxQueuedBytes}, or 1/64 of the memory", "`--memory-limit`", Overloaded},
 			{"expensive requests queued for a CPU", "{internal/work.MaxWaiting}", fixed, Overloaded},
 		}},
