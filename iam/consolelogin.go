@@ -3,6 +3,7 @@ package iam
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"strings"
@@ -125,6 +126,9 @@ func (s *Service) Redeem(ctx context.Context, call *Call, federationID string, c
 		return nil, err
 	}
 	idToken, accessToken, err := s.issuersOf(p.OrganizationID).Redeem(ctx, p.Issuer, client, code)
+	if errors.Is(err, oidc.ErrTooManyWaiters) {
+		return nil, issuerBusy()
+	}
 	if err != nil {
 		s.reportUse(TokenCreated, idTokenCredential, "", "", &IDTokenError{Err: err})
 		return nil, &CodeError{err}

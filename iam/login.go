@@ -226,10 +226,18 @@ func (s *Service) verifyIDToken(ctx context.Context, call *Call, p *Provider, id
 	return claims, cmp.Or(claims.CheckClient(p.ClientIDs), err)
 }
 
+func issuerBusy() *Error {
+	return newError(apierr.IssuerUnavailable, oidc.ErrTooManyWaiters.Error(), "try again later")
+}
+
 // asUnverifiedTokenError wraps an error from contacting the issuer in an *IDTokenError with IsSigned false.
 // This hides the reason from the sender, who could otherwise use the errors to probe the server's network. An
-// *IDTokenError or *Error is returned unchanged.
+// *IDTokenError or *Error is returned unchanged, and a call that could not wait for the issuer gets a retryable error.
 func asUnverifiedTokenError(err error) error {
+	if errors.Is(err, oidc.ErrTooManyWaiters) {
+		return issuerBusy()
+	}
+
 	var tokenErr *IDTokenError
 	var iamErr *Error
 	if errors.As(err, &tokenErr) || errors.As(err, &iamErr) {

@@ -17,8 +17,8 @@ const (
 	headerFactor = 80
 )
 
-// errTooManyWaiters is not an *Error, because the token may be valid.
-var errTooManyWaiters = errors.New("too many calls are waiting for the issuer's keys")
+// ErrTooManyWaiters means that a call exceeded Config.MaxWaitingBytes. Its token may be valid, so the client should retry.
+var ErrTooManyWaiters = errors.New("too many calls are waiting for the issuer's keys")
 
 // A waiter is a call that may have to wait for an issuer's keys.
 type waiter struct {

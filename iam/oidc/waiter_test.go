@@ -27,8 +27,13 @@ func TestVerify_DoesNotWaitBeyondTheMemoryLimit(t *testing.T) {
 	if _, err := issuer.Verify(ctx, v.ForRequest(limit), valid); err != nil {
 		t.Errorf("a cached key during the hourly refresh: got %v, want success", err)
 	}
-	if _, err := users.ForRequest(limit).Verify(ctx, p.URL, []string{"app"}, valid); !errors.Is(err, errTooManyWaiters) {
-		t.Errorf("an old key without a RefreshTimeout: got %v, want %v", err, errTooManyWaiters)
+	if _, err := users.ForRequest(limit).Verify(ctx, p.URL, []string{"app"}, valid); err != nil {
+		t.Errorf("a cached key without a RefreshTimeout: got %v, want success", err)
+	}
+
+	c.advance(refreshAfter)
+	if _, err := users.ForRequest(limit).Verify(ctx, p.URL, []string{"app"}, valid); !errors.Is(err, ErrTooManyWaiters) {
+		t.Errorf("an old key without a RefreshTimeout: got %v, want %v", err, ErrTooManyWaiters)
 	}
 
 	for name, test := range map[string]struct {
@@ -42,8 +47,8 @@ func TestVerify_DoesNotWaitBeyondTheMemoryLimit(t *testing.T) {
 	} {
 		p.rotate(t, test.keyID)
 		token := p.token(t, test.keyID, func(claims map[string]any) { claims["name"] = strings.Repeat("x", test.claimBytes) })
-		if _, err := issuer.Verify(ctx, v.ForRequest(test.requestBytes), token); !errors.Is(err, errTooManyWaiters) {
-			t.Errorf("%s: got %v, want %v", name, err, errTooManyWaiters)
+		if _, err := issuer.Verify(ctx, v.ForRequest(test.requestBytes), token); !errors.Is(err, ErrTooManyWaiters) {
+			t.Errorf("%s: got %v, want %v", name, err, ErrTooManyWaiters)
 		}
 	}
 
