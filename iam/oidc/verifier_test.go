@@ -5,6 +5,7 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -425,6 +426,24 @@ func TestNewClient_ReachesPrivateAddressesOnlyForOperators(t *testing.T) {
 		}
 		if r, err := http.NewRequest("GET", here.URL, nil); err != nil || checkURL(r, nil) == nil {
 			t.Errorf("plaintext is allowed: %v", err)
+		}
+	}
+}
+
+func TestParse_LimitsTheValuesInAHeader(t *testing.T) {
+	for name, test := range map[string]struct {
+		value   string
+		isValid bool
+	}{
+		"long text":      {`"` + strings.Repeat("x", 8000) + `"`, true},
+		"short list":     {"[" + strings.Repeat("0,", 50) + "0]", true},
+		"long list":      {"[" + strings.Repeat("0,", 100) + "0]", false},
+		"nested lists":   {strings.Repeat("[", 100) + strings.Repeat("]", 100), false},
+		"nested objects": {strings.Repeat(`{"":`, 100) + "0" + strings.Repeat("}", 100), false},
+	} {
+		header := base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"ES256","x":` + test.value + "}"))
+		if _, err := parse(header + ".e30.AAAA"); (err == nil) != test.isValid {
+			t.Errorf("%s: got the error %v, want success = %t", name, err, test.isValid)
 		}
 	}
 }
