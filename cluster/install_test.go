@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -133,5 +134,37 @@ func TestInstall_OvertakesALocalSnapshot(t *testing.T) {
 		}
 		l.stop(id)
 		l.start(t, slow.cfg)
+	})
+}
+
+// An install empties the log, but Raft still remembers where the log ended.
+func TestInstall_UncommittedEntriesBeyondTheSnapshotCauseNoLoop(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, func(c *Config) { c.TrailingBytes = 1 })
+		leader := l.leaderOf(t, ids...)
+		old := l.nodes[leader]
+		l.cut(leader)
+		for range 4 * disk.MinTrailingLogs {
+			old.raft.Barrier(0)
+		}
+
+		next := l.nodes[l.leaderOf(t, followers(leader, ids)...)].Node
+		for i := range 2 * disk.MinTrailingLogs {
+			propose(t, next, write(i))
+		}
+		harness.Must(0, next.Snapshot())
+		rev := propose(t, next, write(1000)).Revision
+
+		var installs atomic.Int64
+		l.beforeInstall.Store(new(func() {
+			installs.Add(1)
+			<-time.After(time.Second)
+		}))
+		l.heal()
+
+		eventually(t, "the former leader has caught up", func() bool { return old.store.Revision() >= rev })
+		if got := installs.Load(); got != 1 {
+			t.Errorf("got %d snapshot transfers, want 1", got)
+		}
 	})
 }

@@ -22,8 +22,8 @@ type Scanned struct {
 
 // Scan verifies the whole log before Raft starts. It checks that there is no gap between the newest snapshot
 // and the log, and that all entries are intact. Otherwise Raft would panic, skip data or wait forever. Scan
-// deletes corrupt entries that the snapshot covers, and calls visit for each command after the snapshot.
-// Every failure, including a panic, is returned as a *CorruptError.
+// deletes corrupt entries that the snapshot covers, and a log that the snapshot has replaced. It calls visit for
+// each remaining command after the snapshot. Every failure, including a panic, is returned as a *CorruptError.
 func (d *Disk) Scan(visit func(command []byte)) (s Scanned, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -43,24 +43,40 @@ func (d *Disk) Scan(visit func(command []byte)) (s Scanned, err error) {
 	if last > snap.Index && first > snap.Index+1 {
 		return s, fmt.Errorf("entries %d to %d are in neither the log nor a snapshot", snap.Index+1, first-1)
 	}
-	s, err = d.Log.scan(snap, visit)
-	if err != nil {
+
+	isReplaced := d.Log.isReplacedBy(snap)
+	if isReplaced {
+		s = Scanned{Members: snap.Configuration, term: snap.Term}
+	} else if s, err = d.Log.scan(snap, visit); err != nil {
 		return s, err
 	}
+
 	if current, err := d.Stable.GetUint64(termKey); err != nil || current < s.term {
 		return s, fmt.Errorf("the current term %d is older than the data's %d (%v)", current, s.term, err) //nolint:errorlint // err may be nil
 	}
 
 	switch {
-	case last > 0 && last < snap.Index:
-		// The node crashed while it installed a snapshot. Delete the old entries, because new entries would
-		// leave a gap after them.
+	case isReplaced:
+		// Finish the interrupted install. The old entries may never have been committed, and as a leader, this
+		// node would send them to followers as if they had been.
 		return s, d.Log.delete(first, last)
 	case s.lastCorrupt > 0:
 		d.opts.Logger.Error("a file is corrupt; the node continues, because its snapshot covers the corrupt entries", "file", d.logName(), "entry", s.lastCorrupt)
 		return s, d.Log.delete(first, s.lastCorrupt)
 	}
 	return s, nil
+}
+
+// isReplacedBy reports whether the node crashed after it stored a leader's snapshot, but before it emptied its log.
+// The log then ends before the snapshot's last entry, or has an entry of another term in its place (Raft paper,
+// section 7). A compacted or corrupt entry proves nothing, and the entries after it may have been acknowledged.
+func (l *Log) isReplacedBy(snap raft.SnapshotMeta) bool {
+	if last := l.currentSpan().last; last > 0 && last < snap.Index {
+		return true
+	}
+
+	var e raft.Log
+	return l.readIfPresent(snap.Index, &e) == nil && e.Term != snap.Term
 }
 
 // scan verifies all entries. Entries that are newer than the snapshot are also added to the log's statistics.
