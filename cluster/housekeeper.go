@@ -1,8 +1,11 @@
 package cluster
 
 import (
+	"errors"
 	"fmt"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/commitlog"
 	"github.com/pemba-authz/pemba/internal/wait"
@@ -34,7 +37,11 @@ func (hk *housekeeper) compact() {
 			if hk.isStopping() {
 				return // the snapshot was abandoned because the node stops
 			}
-			hk.alarms.Raise(commitlog.AlarmSnapshotFailed, fmt.Sprintf("The node cannot compact its log, so its disk is filling up (%v).", err))
+
+			// Raft takes no snapshot during a leadership transfer, which ends by itself.
+			if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
+				hk.alarms.Raise(commitlog.AlarmSnapshotFailed, fmt.Sprintf("The node cannot compact its log, so its disk is filling up (%v).", err))
+			}
 			if !wait.Sleep(hk.ctx, snapshotRetryInterval) {
 				return
 			}

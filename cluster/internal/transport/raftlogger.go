@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/cluster/internal/disk"
 )
@@ -67,6 +69,12 @@ var demoted = []string{
 	"rejecting pre-vote request since our last", // another follower has the newest log
 }
 
+// isRoutine reports whether err means that a snapshot was given up during normal operation. Raft wraps errors only as text.
+func isRoutine(err error) bool {
+	routine := []error{disk.ErrAbandoned, disk.ErrObsolete, raft.ErrLeadershipTransferInProgress}
+	return slices.ContainsFunc(routine, func(cause error) bool { return strings.Contains(err.Error(), cause.Error()) })
+}
+
 // Accept writes one line.
 func (l *raftLogger) Accept(_ string, level hclog.Level, msg string, args ...any) {
 	slogLevel := slog.LevelDebug
@@ -81,9 +89,8 @@ func (l *raftLogger) Accept(_ string, level hclog.Level, msg string, args ...any
 			slogLevel = slog.LevelDebug
 		}
 	}
-	for _, a := range args { // Raft wraps errors only as text
-		err, ok := a.(error)
-		if ok && (strings.Contains(err.Error(), disk.ErrAbandoned.Error()) || strings.Contains(err.Error(), disk.ErrObsolete.Error())) {
+	for _, a := range args {
+		if err, ok := a.(error); ok && isRoutine(err) {
 			slogLevel = slog.LevelDebug
 		}
 	}
