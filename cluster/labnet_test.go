@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"math/rand/v2"
@@ -59,6 +58,8 @@ type labNetwork struct {
 	inTransit atomic.Int64
 	// failedSends counts the requests that a pipeline could not send because its connection was broken.
 	failedSends atomic.Int64
+	// nextTransferFault, if set, interrupts the next snapshot transfer to its node.
+	nextTransferFault atomic.Pointer[transferFault]
 	// onArrival is called when a forwarded batch reaches its destination node.
 	onArrival func(to *Node, g Batch)
 }
@@ -316,16 +317,9 @@ func (c *labConn) exchange(rpc raft.RPC, size int) (any, error) {
 	}
 	responses := make(chan raft.RPCResponse, 1)
 	rpc.RespChan = responses
-	deliver := func() {
-		n := c.server.node
-		select {
-		case n.cfg.Transport.(networkTransport).inbox <- rpc: // All nodes of a lab have the same kind of transport.
-		case <-n.ctx.Done():
-		}
-	}
 	timeout := time.NewTimer(labRaftTimeout)
 	defer timeout.Stop()
-	c.afterTransit(c.out, size, deliver)
+	c.afterTransit(c.out, size, func() { c.deliver(rpc) })
 	for hasReturned := false; ; hasReturned = true {
 		select {
 		case r := <-responses:
@@ -338,6 +332,15 @@ func (c *labConn) exchange(rpc raft.RPC, size int) (any, error) {
 		case <-c.ctx.Done():
 			return nil, io.EOF
 		}
+	}
+}
+
+// deliver passes a Raft request to the server, unless that stops first.
+func (c *labConn) deliver(rpc raft.RPC) {
+	n := c.server.node
+	select {
+	case n.cfg.Transport.(networkTransport).inbox <- rpc: // All nodes of a lab have the same kind of transport.
+	case <-n.ctx.Done():
 	}
 }
 
@@ -355,12 +358,12 @@ func (c *labConn) afterTransit(path labPath, size int, deliver func()) {
 }
 
 // requestOverNetwork sends a copy of args, because the request may outlive the call.
-func requestOverNetwork[A, R any](w networkTransport, target raft.ServerAddress, args A, resp *R, size int, data io.Reader) error {
+func requestOverNetwork[A, R any](w networkTransport, target raft.ServerAddress, args A, resp *R, size int) error {
 	c, err := w.dial(target)
 	if err != nil {
 		return err
 	}
-	response, err := c.exchange(raft.RPC{Command: &args, Reader: data}, size)
+	response, err := c.exchange(raft.RPC{Command: &args}, size)
 	if err == nil {
 		*resp = *response.(*R) // Each type of request has one type of response.
 	}
@@ -376,29 +379,19 @@ func sizeOfAppend(args *raft.AppendEntriesRequest) int {
 }
 
 func (w networkTransport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	return requestOverNetwork(w, to, *args, resp, sizeOfAppend(args), nil)
+	return requestOverNetwork(w, to, *args, resp, sizeOfAppend(args))
 }
 
 func (w networkTransport) RequestVote(_ raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return requestOverNetwork(w, to, *args, resp, smallMessage, nil)
+	return requestOverNetwork(w, to, *args, resp, smallMessage)
 }
 
 func (w networkTransport) RequestPreVote(_ raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return requestOverNetwork(w, to, *args, resp, smallMessage, nil)
+	return requestOverNetwork(w, to, *args, resp, smallMessage)
 }
 
 func (w networkTransport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return requestOverNetwork(w, to, *args, resp, smallMessage, nil)
-}
-
-func (w networkTransport) InstallSnapshot(
-	_ raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
-) error {
-	state, err := io.ReadAll(data)
-	if err != nil {
-		return err
-	}
-	return requestOverNetwork(w, to, *args, resp, smallMessage+len(state), bytes.NewReader(state))
+	return requestOverNetwork(w, to, *args, resp, smallMessage)
 }
 
 func (w networkTransport) AppendEntriesPipeline(_ raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {

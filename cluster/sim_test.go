@@ -28,6 +28,7 @@ import (
 //   - reads and writes are linearizable, and all members end with the same state and audit trail;
 //   - a write that was rejected, or that reached the leader long after its caller gave up, is never
 //     applied;
+//   - a node that restarts keeps no log entries that its snapshot contradicts;
 //   - one faulty clock does not move the cluster's time;
 //   - if no write commits for a minute, a node reports a critical problem;
 //   - after the faults end, writes resume and all problems clear;
@@ -59,8 +60,12 @@ func TestSim_Cluster(t *testing.T) {
 	t.Logf("%d fault steps in %d runs, of which %d failed; %d outages of a minute, %d writes that arrived after their callers had given up",
 		totals.steps, totals.runs, totals.failures, totals.outages, totals.lateWrites)
 	t.Logf("%d log writes that a leader lost in a crash, %d failed sends of a pipeline", totals.lostLogWrites, totals.failedSends)
+	t.Logf("%d interrupted snapshot transfers and installs", totals.interruptedInstalls)
+
 	// Each of these occurs many times in 100 runs, except that there are no pipelines under the race detector.
-	if totals.runs >= 100 && (totals.outages == 0 || totals.lateWrites == 0 || totals.lostLogWrites == 0 || totals.failedSends == 0 && !harness.UnderRace) {
+	lacksEvent := totals.outages == 0 || totals.lateWrites == 0 || totals.lostLogWrites == 0 || totals.interruptedInstalls == 0
+	lacksFailedSend := totals.failedSends == 0 && !harness.UnderRace
+	if totals.runs >= 100 && (lacksEvent || lacksFailedSend) {
 		t.Error("one of the events above never occurred, so the assertions about it were never tested")
 	}
 }
@@ -87,6 +92,7 @@ func TestSim_LeaderLosesItsLogWrite(t *testing.T) {
 // simTotals counts what all runs have covered.
 type simTotals struct {
 	runs, failures, steps, outages, lateWrites int
+	interruptedInstalls                        int
 	lostLogWrites, failedSends                 int64
 }
 
@@ -152,8 +158,9 @@ type sim struct {
 
 // simMachine is the part of a node that survives restarts.
 type simMachine struct {
-	cfg  Config
-	disk slowDisk
+	cfg         Config
+	disk        slowDisk
+	crashPoints crashPoints
 	// free is the free disk space in bytes, and leap how far the monotonic clock has leapt, in nanoseconds.
 	free, leap atomic.Int64
 	// state is the node's last state in the history.
@@ -214,6 +221,8 @@ func (s *sim) provision(c Config) {
 	m.free.Store(simDiskSize)
 	c.FreeDisk = func() (int64, int64, error) { return m.free.Load(), simDiskSize, nil }
 	c.Disk.Log, c.Disk.Stable, c.Disk.Probe = slowDiskLog{c.Disk.Log, &m.disk}, slowDiskStable{c.Disk.Stable, &m.disk}, m.disk.sync
+	c.Disk.Log = crashPointLog{c.Disk.Log, &m.crashPoints}
+	c.Disk.Snapshots = crashPointSnapshots{c.Disk.Snapshots, &m.crashPoints}
 	c.Mono = func() int64 { return int64(time.Since(s.l.epoch)) + m.leap.Load() }
 	c.SnapshotBytes, c.TrailingBytes = 60_000, 1
 	c.CommitTimeout = 0 // The default sends fewer messages than the lab's.

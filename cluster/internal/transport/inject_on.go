@@ -15,9 +15,9 @@ import (
 // slowNetwork delays votes and entries, but not heartbeats. The control file "slow-votes" contains the
 // minimum and maximum delay for responses to this node's vote requests. The control file "slow-to" contains
 // an address, and the delay for messages to that address.
-type slowNetwork struct{ *raft.NetworkTransport }
+type slowNetwork struct{ *network }
 
-func withFaults(t *raft.NetworkTransport) raft.Transport { return &slowNetwork{t} }
+func withFaults(t *network) raft.Transport { return &slowNetwork{t} }
 
 // delayMessage sleeps if the control file "slow-to" names target.
 func delayMessage(target raft.ServerAddress) {
@@ -31,7 +31,7 @@ func delayMessage(target raft.ServerAddress) {
 
 func (s *slowNetwork) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
 	delayMessage(target)
-	err := s.NetworkTransport.RequestVote(id, target, args, resp)
+	err := s.network.RequestVote(id, target, args, resp)
 	text, _ := faulty.Control("slow-votes")
 	low, high, _ := strings.Cut(text, " ")
 	lo, loErr := time.ParseDuration(low)
@@ -46,5 +46,5 @@ func (s *slowNetwork) AppendEntries(id raft.ServerID, target raft.ServerAddress,
 	if !isHeartbeat(args) {
 		delayMessage(target)
 	}
-	return s.NetworkTransport.AppendEntries(id, target, args, resp)
+	return s.network.AppendEntries(id, target, args, resp)
 }

@@ -222,6 +222,12 @@ func (p *port) dial(ctx context.Context, addr string, kind byte) (net.Conn, erro
 	if err != nil {
 		return nil, err
 	}
+
+	return p.establish(ctx, conn, addr, kind)
+}
+
+// establish starts TLS and performs the handshake on a new connection to addr. If that fails, it closes conn.
+func (p *port) establish(ctx context.Context, conn net.Conn, addr string, kind byte) (net.Conn, error) {
 	if deadline, ok := ctx.Deadline(); ok {
 		_ = conn.SetDeadline(deadline)
 	}
@@ -277,8 +283,9 @@ func (p *port) dialNode(ctx context.Context, addr string) (net.Conn, error) {
 // raftStreams adapts the node port to raft.StreamLayer. Closing it closes the port.
 type raftStreams struct {
 	*virtualListener
-	port        *port
-	dialTimeout time.Duration
+	port             *port
+	dialTimeout      time.Duration
+	heartbeatTimeout time.Duration
 	// onClose is called when an incoming connection ends. It must not block.
 	onClose func()
 }
@@ -289,7 +296,7 @@ func (s *raftStreams) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &watchedConn{conn, s.onClose}, nil
+	return &watchedConn{NewRequestConn(conn, s.heartbeatTimeout), s.onClose}, nil
 }
 
 // A watchedConn calls onClose when a read fails, as it does when the other side has closed the connection.

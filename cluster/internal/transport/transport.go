@@ -112,12 +112,7 @@ func Open(ctx context.Context, opts Options) (*Transport, error) {
 		if opts.Probe == nil {
 			t.failover.probe = probeTCP
 		}
-		t.Transport = withFaults(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream:  &raftStreams{virtualListener: t.port.raft, port: t.port, dialTimeout: dialTimeouts * t.conf.ElectionTimeout, onClose: t.NoteClosedConnection},
-			MaxPool: poolSize,
-			Timeout: rpcTimeout,
-			Logger:  t.conf.Logger,
-		}))
+		t.Transport = withFaults(t.newNetwork())
 	}
 	return t, nil
 }
