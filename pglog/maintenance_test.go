@@ -235,3 +235,24 @@ func TestCompact_FreesDeletedTuplesWithinTheMemory(t *testing.T) {
 		})
 	}
 }
+
+func TestCompact_FreesAFewLargeContexts(t *testing.T) {
+	db := newDatabaseForTest(t)
+	l := create(t, openNode(t, Config{URL: db.OwnerURL}), "shop")
+	fill(t, l, 10_000)
+	before := l.Store().Size()
+
+	var last store.Outcome
+	for i := range 100 {
+		c := change(l.tenant, store.OpTouch, "ann")
+		c.Updates[0].Tuple.Caveat = "office"
+		c.Updates[0].Tuple.Context = fmt.Sprintf(`{"networks":"%d%s"}`, i, strings.Repeat("x", 16_000))
+		last = propose(t, l, c, store.OK)
+	}
+	propose(t, l, store.Command{Kind: store.KindHorizon, Horizon: last.Revision}, store.OK)
+
+	harness.Eventually(t, "the tenant has shrunk", func() bool {
+		harness.NoError(t, l.compact(t.Context()))
+		return l.Store().Size() < before*3/2
+	})
+}

@@ -21,6 +21,10 @@ type arena struct {
 	// used is the position at which the last string ends, in units of textUnit bytes. Only the writer
 	// accesses it.
 	used uint64
+	// length is the total length of the strings, and longest is the length of the longest one, in bytes.
+	// Only the writer accesses them.
+	length  int64
+	longest int
 }
 
 // A textRef is the position of a string in an arena, in units of textUnit bytes. Positions start at 1,
@@ -71,6 +75,8 @@ func (a *arena) add(head uint32, s string) textRef {
 	b := a.chunk(chunk, int(units*textUnit))[unit*textUnit:]
 	copy(b[copy(b, f):], s)
 	a.used = uint64(t) + need - 1
+	a.length += int64(len(s))
+	a.longest = max(a.longest, len(s))
 	return t
 }
 

@@ -110,6 +110,9 @@ type generation struct {
 	// below the horizon. deadRecordBytes is the size of those record versions.
 	deadVersions, deadRecords int
 	deadRecordBytes           int64
+	// census is the running census of this generation, or nil. lastCensus is the result of the last one.
+	census     *census
+	lastCensus censusResult
 	// compaction is the running compaction of this generation, or nil.
 	compaction *compaction
 	// size caches this generation's contribution to Store.Size. It is reset to 0 when the data changes.

@@ -20,7 +20,7 @@ const (
 // Most of the copying happens in the background. A compaction is due if:
 //
 //   - the given percentage of the tenant's versions is dead;
-//   - dead records take up that percentage of the tenant's memory; or
+//   - dead versions, with their IDs and contexts, take up that percentage of the tenant's memory; or
 //   - readers have to skip too many dead versions.
 //
 // Compaction does not change any query result, so nodes may compact at different times.
@@ -29,32 +29,63 @@ func (s *Store) startCompactions(tenants iter.Seq[*tenantState], horizon uint64,
 	for ts := range tenants {
 		g := ts.gen.Load()
 		s.steps += 1 + g.trim(horizon)
-		dead, total := g.countVersions()
-		isWasteful := s.isWasteful(g, percent)
-		isDue := g.compaction == nil && (isWasteful || g.skips.isCostly())
-		if isDue && !s.reserveCopy(g, dead, total) {
-			// The budget is too small for this compaction. The caller may react to that by reloading all
-			// data, so report it only if the compaction would free a lot of memory.
-			s.lacksBudget = s.lacksBudget || isWasteful
-		} else if isDue {
-			h := newCompaction(g)
-			g.compaction = h
-			if total <= maxImmediateCopy && s.opts.copyStep == 0 && work < maxImmediateWork {
-				ts.reclaim(maxImmediateWork-work, horizon)
-				work += h.work
-				g = ts.gen.Load()
-			}
+		_, total := g.countVersions()
+		isImmediate := total <= maxImmediateCopy && s.opts.copyStep == 0 && work < maxImmediateWork
+
+		awaitsCensus := s.startCensus(g, horizon)
+		if awaitsCensus && isImmediate {
+			ts.reclaim(total, horizon)
+			work += total / visitsPerElement
+			awaitsCensus = false
 		}
+		if !awaitsCensus && s.startCompaction(g, percent) && isImmediate {
+			h := g.compaction
+			ts.reclaim(maxImmediateWork-work, horizon)
+			work += h.work
+			g = ts.gen.Load()
+		}
+
 		s.watchSkips(ts, horizon)
 		switch {
-		case g.compaction != nil || g.objects.needsRepack():
+		case g.compaction != nil || g.census != nil || g.objects.needsRepack():
 			s.scheduleReclaim(ts)
-		case !isWasteful && g.log.len() == 0:
+		case !s.isWasteful(g, percent) && g.log.len() == 0:
 			delete(s.active, ts)
 		}
 	}
 	s.steps += work
 }
+
+// startCensus starts a census of g if one is due, and reports whether it did.
+func (s *Store) startCensus(g *generation, horizon uint64) bool {
+	if g.compaction != nil || g.textBytes() < s.minDeadBytes() || !g.needsCensus(horizon) {
+		return false
+	}
+
+	g.census = newCensus(g, horizon)
+	return true
+}
+
+// startCompaction starts a compaction of g if one is due and fits into the budget, and reports whether it did.
+func (s *Store) startCompaction(g *generation, percent int) bool {
+	isWasteful := s.isWasteful(g, percent)
+	if g.compaction != nil || (!isWasteful && !g.skips.isCostly()) {
+		return false
+	}
+
+	if !s.reserveCopy(g) {
+		// The budget is too small for this compaction. The caller may react to that by reloading all
+		// data, so report it only if the compaction would free a lot of memory.
+		s.lacksBudget = s.lacksBudget || isWasteful
+		return false
+	}
+
+	g.compaction = newCompaction(g)
+	return true
+}
+
+// minDeadBytes returns the smallest amount of memory that is worth a compaction.
+func (s *Store) minDeadBytes() int64 { return int64(s.opts.CollectMin) * versionBytes }
 
 // countVersions returns the number of g's tuple versions and record versions, and how many of them are dead.
 func (g *generation) countVersions() (dead, total int) {
@@ -65,18 +96,25 @@ func (g *generation) countVersions() (dead, total int) {
 func (s *Store) isWasteful(g *generation, percent int) bool {
 	dead, total := g.countVersions()
 	hasManyDead := dead >= s.opts.CollectMin && 100*dead >= percent*total
-	hasLargeDead := g.deadRecordBytes >= int64(s.opts.CollectMin)*versionBytes &&
-		100*g.deadRecordBytes >= int64(percent)*(g.records.bytes+int64(total)*versionBytes)
+
+	deadBytes, totalBytes := g.weighVersions()
+	deadBytes += g.deadRecordBytes
+	totalBytes += g.records.bytes
+	hasLargeDead := deadBytes >= s.minDeadBytes() && 100*deadBytes >= int64(percent)*totalBytes
+
 	return hasManyDead || hasLargeDead
 }
 
 // reserveCopy reserves memory for a compacted copy of g from the copy budget, and reports whether the budget
-// was sufficient. The size is estimated from the numbers of dead and total versions.
-func (s *Store) reserveCopy(g *generation, dead, total int) bool {
+// was sufficient.
+func (s *Store) reserveCopy(g *generation) bool {
 	var m Memory
 	m.add(g)
-	need := m.Total() / int64(total) * int64(total-dead)
+	deadBytes, totalBytes := g.weighVersions()
+	need := prorate(m.Total(), totalBytes-deadBytes, totalBytes)
+
 	// Allow for tables that grow during the copy, and for the maps from old to new references.
+	_, total := g.countVersions()
 	need += need/4 + 8*int64(total)
 	if need > s.copyBudget {
 		return false
@@ -95,23 +133,29 @@ const eagerPercent = 10
 // The first result is the memory held by running compactions. It is 0 only if there are none. The second
 // result reports whether a compaction has been postponed since the last call.
 func (s *Store) SetCopyBudget(budget int64, isShort bool) (taken int64, lacksBudget bool) {
-	var wasteful []*tenantState
+	percent := s.opts.CollectPercent
 	if isShort {
-		s.eachTenant(func(ts *tenantState) {
-			g := ts.gen.Load()
-			if s.isWasteful(g, eagerPercent) || g.skips.isCostly() || g.objects.needsRepack() {
-				wasteful = append(wasteful, ts)
-			}
-		})
+		percent = eagerPercent
 	}
+
+	// Postponed compactions are retried here, because the horizon of an idle store does not move.
+	var wasteful []*tenantState
+	s.eachTenant(func(ts *tenantState) {
+		g := ts.gen.Load()
+		if s.isWasteful(g, percent) || (isShort && (g.skips.isCostly() || g.objects.needsRepack())) {
+			wasteful = append(wasteful, ts)
+		}
+	})
+
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	s.copyBudget = budget
 	s.lacksBudget = false
 	st := s.state.Load()
-	if len(s.reclaiming) == 0 {
+	isCompacting := func(ts *tenantState) bool { return ts.gen.Load().compaction != nil }
+	if !slices.ContainsFunc(s.reclaiming, isCompacting) {
 		isRemoved := func(ts *tenantState) bool { return st.tenant(ts.info.Name) != ts }
-		s.startCompactions(slices.Values(slices.DeleteFunc(wasteful, isRemoved)), st.horizon, eagerPercent)
+		s.startCompactions(slices.Values(slices.DeleteFunc(wasteful, isRemoved)), st.horizon, percent)
 	}
 	for _, ts := range s.reclaiming {
 		if h := ts.gen.Load().compaction; h != nil {
@@ -121,10 +165,19 @@ func (s *Store) SetCopyBudget(budget int64, isShort bool) (taken int64, lacksBud
 	return taken, s.lacksBudget
 }
 
-// reclaim continues the tenant's compaction or, if there is none, repacks
+// reclaim continues the tenant's compaction or census. If there is neither, it repacks
 // pages. It processes about n elements and reports whether work remains.
 func (ts *tenantState) reclaim(n int, horizon uint64) (more bool) {
 	g := ts.gen.Load()
+	if g.compaction == nil && g.census != nil {
+		if !g.census.step(g, n*visitsPerElement) {
+			return true
+		}
+		g.lastCensus = g.census.result
+		g.census = nil
+		return g.objects.needsRepack()
+	}
+
 	g.size = 0
 	if g.compaction == nil {
 		// Repacking one page counts as much as copying this many elements.
@@ -241,7 +294,7 @@ func (g *generation) listChanges(horizon uint64) []change {
 // blocked during a step, which takes about half a millisecond.
 const copyBatch = 512
 
-// scheduleReclaim queues a tenant for compaction or repacking in the background, and starts the
+// scheduleReclaim queues a tenant for a compaction, a census or repacking in the background, and starts the
 // background goroutine if the queue was empty. The caller must hold writeMu.
 func (s *Store) scheduleReclaim(ts *tenantState) {
 	if ts.isQueued {
@@ -278,11 +331,21 @@ func (s *Store) reclaim(n int) (more bool) {
 	}
 	st := s.state.Load()
 	ts := s.reclaiming[0]
-	if st.tenant(ts.info.Name) != ts || !ts.reclaim(n, st.horizon) {
-		s.watchSkips(ts, st.horizon)
-		ts.isQueued = false
-		s.reclaiming[0] = nil
-		s.reclaiming = s.reclaiming[1:]
+	exists := st.tenant(ts.info.Name) == ts
+	if exists && ts.reclaim(n, st.horizon) {
+		return true
 	}
+	s.watchSkips(ts, st.horizon)
+	ts.isQueued = false
+
+	// A census may have found dead text, and more versions may have died in the meantime. The tenant is queued
+	// again before it is removed, so that scheduleReclaim does not start a second goroutine.
+	g := ts.gen.Load()
+	if exists && (s.startCompaction(g, s.opts.CollectPercent) || s.startCensus(g, st.horizon)) {
+		s.scheduleReclaim(ts)
+	}
+
+	s.reclaiming[0] = nil
+	s.reclaiming = s.reclaiming[1:]
 	return len(s.reclaiming) > 0
 }

@@ -100,8 +100,8 @@ func (s *Store) LargestHolding() (largest int64) {
 // the owner is a tenant, the estimate also covers its symbols, its request outcomes and the data of its
 // organizations. The result is 0 if the owner does not exist.
 //
-// Unlike Holding, OwnerSize stops counting deleted data as soon as the horizon passes the deletion. It does
-// not wait for a compaction.
+// Unlike Holding, OwnerSize stops counting deleted data soon after the horizon passes the deletion. It may
+// wait for a census, but not for a compaction.
 //
 // The result may differ between nodes. OwnerSize blocks while a write is in progress.
 func (s *Store) OwnerSize(tenant string, owner work.Owner) int64 {
@@ -118,12 +118,8 @@ func (s *Store) OwnerSize(tenant string, owner work.Owner) int64 {
 	}
 	size := g.fixedBytes() + g.records.bytes - g.deadRecordBytes + int64(g.log.len())*changeBytes + ts.requests.bytes
 	size += int64(g.live.len)*int64(unsafe.Sizeof(treeNode{})) + paramBytes*int64(len(g.params))
-	if versions := g.versions.len(); versions > 0 {
-		// Each retained version is charged an equal share of the memory for objects, strings and metadata.
-		shared := int64(g.objects.len())*objectBytes + int64(g.strings.used)*textUnit + int64(g.metas.len())*metaBytes + int64(g.caveats.len())*caveatBytes
-		size += int64(float64(g.retainedVersions()) * (versionBytes + float64(shared)/float64(versions)))
-	}
-	return size
+	dead, total := g.weighVersions()
+	return size + total - dead
 }
 
 // Growth estimates the number of bytes that c adds to its owner's size. Deletions add nothing, but storing

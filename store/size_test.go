@@ -146,3 +146,25 @@ func TestSnapshot_LongIDsDoNotMakeLargeSections(t *testing.T) {
 		rest = rest[frameBytes+binary.LittleEndian.Uint32(rest[framePackedAt:]):]
 	}
 }
+
+// Each decoder keeps the buffers of its last section.
+func TestRestore_KeepsLittleMemoryWithManyCPUs(t *testing.T) {
+	harness.SkipUnderRace(t)
+	t.Setenv("GOMAXPROCS", "64")
+	if !allocations.IsInOwnProcess(t) {
+		return
+	}
+
+	s := newSizedStore()
+	s.updateBatches(OpTouch, 0, 5, withLongIDs)
+	var file bytes.Buffer
+	harness.Must(s.Capture().WriteTo(&file))
+
+	before := allocations.LiveHeap()
+	for range 64 {
+		harness.NoError(t, New(Options{}).Restore(bytes.NewReader(file.Bytes())))
+	}
+	if kept := allocations.LiveHeap() - before; kept > 6<<20 {
+		t.Errorf("the restores have left %d bytes on the heap, want at most 6 MiB", kept)
+	}
+}
