@@ -167,14 +167,22 @@ func timeOf(line []byte) time.Time {
 
 // lastTime returns the time of the last record in lines, or the zero time if there is none.
 func lastTime(lines []byte) time.Time {
+	if line := lastRecord(lines); line != nil {
+		return timeOf(line)
+	}
+	return time.Time{}
+}
+
+// lastRecord returns the last line that holds a record, or nil if there is none.
+func lastRecord(lines []byte) []byte {
 	for len(lines) > 0 {
 		line := lastLine(lines)
 		if _, isRecord, _ := positionOf(line); isRecord {
-			return timeOf(line)
+			return line
 		}
 		lines = lines[:len(lines)-len(line)]
 	}
-	return time.Time{}
+	return nil
 }
 
 // lastLine returns the last line in lines, which must not be empty.

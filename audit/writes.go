@@ -85,7 +85,7 @@ func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, ne
 
 // RevisionBefore returns the newest revision such that it and all earlier revisions are known to predate the
 // given time. It returns 0 if there is none. If the time may fall within a gap in the trail, the result is a
-// revision before the gap.
+// revision before the gap. A revision without a record counts as being as old as the record before it.
 func (t *Trail) RevisionBefore(ctx context.Context, at time.Time) (uint64, error) {
 	known := t.changes.endBefore(at)
 	for after := known; ; {
@@ -105,6 +105,23 @@ func (t *Trail) RevisionBefore(ctx context.Context, at time.Time) (uint64, error
 			return known, nil
 		}
 	}
+}
+
+// LastRecorded returns the newest revision at or before until that has a record, or 0 if there is none.
+func (t *Trail) LastRecorded(ctx context.Context, until uint64) (uint64, error) {
+	for until > 0 {
+		p, err := t.readChanges(ctx, Request{At: until, IsNewest: true})
+		if err != nil {
+			return 0, err
+		}
+
+		if line := lastRecord(p.Lines); line != nil {
+			last, _, err := positionOf(line)
+			return last.at, err
+		}
+		until = p.After
+	}
+	return 0, nil
 }
 
 // endBefore finds the newest segment that ended before the given time, and returns its last revision, or 0 if

@@ -104,3 +104,21 @@ func TestRevisionBefore_ReadsNoEarlierSegments(t *testing.T) {
 		t.Errorf("got %d and %v, want 7", got, err)
 	}
 }
+
+func TestLastRecorded_SkipsGapsAndRevisionsWithoutRecords(t *testing.T) {
+	trail := open(t, t.TempDir(), Options{})
+	defer closed(t, trail)
+	trail.Restored(2)
+	write(t, trail, 3, 5)
+	trail.Restored(7)
+	write(t, trail, 10)
+	trail.Applied(12, 0)
+	mustFill(t, trail)
+	harness.NoError(t, trail.Sync())
+
+	for until, want := range []uint64{0, 0, 0, 3, 3, 5, 5, 5, 5, 5, 10, 10, 10, 10} {
+		if got, err := trail.LastRecorded(t.Context(), uint64(until)); got != want || err != nil {
+			t.Errorf("until %d: got %d and %v, want %d", until, got, err, want)
+		}
+	}
+}

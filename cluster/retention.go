@@ -21,6 +21,8 @@ type retention struct {
 	lastCommand uint64
 	// movedAt is when tick last returned a new horizon, in monotonic nanoseconds.
 	movedAt int64
+	// searchAt is when the audit trail may next be searched for a horizon, in monotonic nanoseconds.
+	searchAt int64
 }
 
 // sample records that rev was the newest revision at a certain time.
@@ -100,9 +102,23 @@ func (hk *housekeeper) advanceHorizon(h *retention) {
 	now := int64(time.Since(h.began))
 	h.window = hk.retention()
 	goal := h.tick(now, hk.store.Revision(), hk.store.Horizon())
-	if goal == 0 || !hk.IsLeader() {
+	if !hk.IsLeader() {
 		return
 	}
+
+	// Samples do not survive a restart, so the audit trail replaces them until they cover the window.
+	if now < int64(h.window) && now >= h.searchAt {
+		h.searchAt = now + int64(h.step())
+		audited, err := hk.auditedHorizon(h.window)
+		if err != nil && !hk.isStopping() {
+			hk.log.Warn("failed to find the history horizon in the audit trail", "err", err)
+		}
+		goal = max(goal, audited)
+	}
+	if goal <= hk.store.Horizon() {
+		return
+	}
+
 	out, err := hk.raiseHorizon(goal)
 	if err != nil {
 		hk.log.Warn("failed to advance the history horizon", "to", goal, "err", err)
@@ -111,6 +127,28 @@ func (hk *housekeeper) advanceHorizon(h *retention) {
 		return
 	}
 	h.lastCommand = out.Revision
+}
+
+// auditedHorizon returns the newest revision that the audit trail shows to be older than the window, as
+// measured by the watermark. It returns 0 if there is none, and after an error.
+func (hk *housekeeper) auditedHorizon(window time.Duration) (uint64, error) {
+	trail := hk.disk.Trail
+	if trail == nil {
+		return 0, nil
+	}
+
+	agreed, err := hk.agreedTime(hk.ctx)
+	if err != nil {
+		return 0, err
+	}
+
+	revision, err := trail.RevisionBefore(hk.ctx, time.Unix(0, agreed.Watermark.Time).Add(-window))
+	if err != nil {
+		return 0, err
+	}
+
+	// The revisions after the last old record may be recent, such as writes that changed nothing.
+	return trail.LastRecorded(hk.ctx, min(revision, hk.store.Revision()))
 }
 
 // raiseHorizon raises the horizon to the given revision. It splits a large advance into several commands, so

@@ -97,3 +97,59 @@ func TestRaiseHorizon_DiscardsMuchHistoryInSeveralCommands(t *testing.T) {
 		closed(t, n)
 	})
 }
+
+// startWithHistory starts three nodes with audit trails and a history retention of one minute.
+func (l *lab) startWithHistory(t *testing.T) []string {
+	return l.startThree(t, func(c *Config) {
+		c.AuditDir = fastDir(t)
+		c.HistoryRetention = time.Minute
+	})
+}
+
+func TestRetention_ContinuesAcrossRestarts(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startWithHistory(t)
+		old := propose(t, l.running("n1"), write(1)).Revision
+		restartAndWait := func() *Node {
+			l.restartAllAfter(t, func() {}, ids...)
+			l.awaitReady(t, ids...)
+			<-time.After(40 * time.Second)
+			return l.running("n1")
+		}
+
+		n := restartAndWait()
+		if got := n.Store().Horizon(); got != 0 {
+			t.Errorf("after 40 s: got the horizon %d, want 0", got)
+		}
+
+		// The first write changes nothing, so it has no audit record. It must stay readable nevertheless.
+		unrecorded := write(2)
+		unrecorded.Updates[0].Op = store.OpDelete
+		propose(t, n, unrecorded)
+		propose(t, n, write(3))
+		recent := propose(t, n, unrecorded).Revision
+
+		n = restartAndWait()
+		if got := n.Store().Horizon(); got < old || got >= recent-2 {
+			t.Errorf("after 80 s: got the horizon %d, want one in [%d, %d)", got, old, recent-2)
+		}
+		if got := n.Store().Revision() - recent; got > 10 {
+			t.Errorf("the idle cluster has written %d entries, want at most 10", got)
+		}
+	})
+}
+
+func TestRetention_RestartWithClocksAheadDiscardsNothing(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startWithHistory(t)
+		propose(t, l.running("n1"), write(1))
+
+		l.restartAllAfter(t, func() { l.setClocks(year, ids...) }, ids...)
+		l.awaitReady(t, ids...)
+		<-time.After(2 * maxStep)
+
+		if got := l.running("n1").Store().Horizon(); got != 0 {
+			t.Errorf("got the horizon %d, want 0", got)
+		}
+	})
+}
