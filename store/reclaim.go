@@ -336,16 +336,14 @@ func (s *Store) reclaim(n int) (more bool) {
 		return true
 	}
 	s.watchSkips(ts, st.horizon)
-	ts.isQueued = false
-
-	// A census may have found dead text, and more versions may have died in the meantime. The tenant is queued
-	// again before it is removed, so that scheduleReclaim does not start a second goroutine.
-	g := ts.gen.Load()
-	if exists && (s.startCompaction(g, s.opts.CollectPercent) || s.startCensus(g, st.horizon)) {
-		s.scheduleReclaim(ts)
-	}
-
 	s.reclaiming[0] = nil
 	s.reclaiming = s.reclaiming[1:]
+
+	// A census may have found dead text, and more versions may have died in the meantime.
+	g := ts.gen.Load()
+	ts.isQueued = exists && (s.startCompaction(g, s.opts.CollectPercent) || s.startCensus(g, st.horizon))
+	if ts.isQueued {
+		s.reclaiming = append(s.reclaiming, ts)
+	}
 	return len(s.reclaiming) > 0
 }
