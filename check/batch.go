@@ -9,8 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A Batch evaluates the checks of one request at one view. Consecutive checks with the same subjects and context
-// share their walk. All checks must have the same scheduler. A Batch is not safe for concurrent use.
+// A Batch evaluates the checks of one request at one view. Consecutive checks with the same subjects, context and
+// graph.SharedContextual share their walk. All checks must have the same scheduler. A Batch is not safe for
+// concurrent use.
 type Batch struct {
 	checker *Checker
 	ctx     context.Context

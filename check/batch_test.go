@@ -10,6 +10,8 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/test/harness"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // newShelves returns a world in which the checks of pages share the expensive subcheck shelf#export.
@@ -131,6 +133,70 @@ func TestBatch_SharesItsWalk(t *testing.T) {
 	}
 	if got := results[99]; got.Err != nil || got.Result.Decision != graph.Denied {
 		t.Errorf("another context: got %+v, want denied", got)
+	}
+}
+
+// withContextual returns checks that share the given contextual tuples.
+func (w *world) withContextual(tuples []string, checks ...string) []graph.Query {
+	var contextual []tuple.Tuple
+	for _, text := range tuples {
+		contextual = append(contextual, harness.Must(tuple.ParseTuple(text)))
+	}
+	shared := w.graph.ShareContextual(context.Background(), w.view(0), &graph.Query{Contextual: contextual})
+
+	var qs []graph.Query
+	for _, text := range checks {
+		q := w.query(text)
+		q.Contextual = contextual
+		q.Shared = shared
+		qs = append(qs, *q)
+	}
+	return qs
+}
+
+func TestBatch_SharesItsWalkOnlyForTheSameContextualTuples(t *testing.T) {
+	w := newShelves(t, Options{Eager: true})
+	w.many(200, "shelf:a#book@book:b%d", "book:b%d#reader@user:ann", "page:p%d#shelf@shelf:a")
+	w.change(store.OpDelete, "book:b7#reader@user:ann")
+	var checks []string
+	for i := range 40 {
+		checks = append(checks, fmt.Sprintf("page:p%d#view@user:ann", i))
+	}
+	granted := w.withContextual([]string{"book:b7#reader@user:ann"}, checks...)
+
+	for i, got := range w.batch(w.graph, w.view(0), granted...) {
+		if got.Result.Decision != graph.Allowed || (i > 0 && got.Result.Reads > 10) {
+			t.Errorf("page %d: got %+v, want allowed with at most 10 reads", i, got)
+		}
+	}
+	w.checker.Wait()
+
+	// Neither the walk nor the cache may carry a result between these checks.
+	stored := *w.query(checks[0])
+	other := w.withContextual([]string{"book:b8#reader@user:ann"}, checks[0])[0]
+	unshared := other
+	unshared.Shared = nil
+	for i, got := range w.batch(w.graph, w.view(0), granted[0], stored, granted[0], other, granted[0], unshared, granted[0]) {
+		want := []graph.Decision{graph.Allowed, graph.Denied}[i%2]
+		if got.Err != nil || got.Result.Decision != want {
+			t.Errorf("check %d: got %+v, want %s", i, got, want)
+		}
+	}
+}
+
+// The two unknown users get the same local ID. Many contextual tuples make the query index its local objects.
+func TestBatch_DoesNotShareItsWalkBetweenUnknownNames(t *testing.T) {
+	w := newShelves(t, Options{})
+	w.change(store.OpTouch, "book:a#sequel@book:b")
+	var tuples []string
+	for i := range 20 {
+		tuples = append(tuples, fmt.Sprintf("book:b#sequel@book:new%d", i))
+		qs := w.withContextual(tuples, "book:a#read@user:una", "book:a#read@user:una", "book:a#read@user:uwe")
+
+		got := w.batch(w.graph, w.view(0), qs...)
+		if got[1].Result.Steps != 0 || got[2].Result.Steps == 0 {
+			t.Errorf("%d tuples: got %+v, want only the second check to reuse a result", len(tuples), got)
+		}
 	}
 }
 

@@ -13,7 +13,8 @@ import (
 )
 
 // A Batch evaluates checks one after another. Consecutive checks that differ only in their object and permission
-// share one walk, with its memo, groups, caveat results and reverse searches.
+// share one walk, with its memo, groups, caveat results and reverse searches. Checks with contextual tuples must
+// also have the same Query.Shared.
 //
 // Neither sharing nor a Cache changes a decision or causes an error. They may yield the correct decision where a
 // fresh walk would reach a limit. The period from Result.Since to Result.Until may differ from a fresh walk's, but
@@ -24,7 +25,7 @@ import (
 type Batch struct {
 	// walk is nil before the first check.
 	walk *walk
-	// isReusable is true if the last check was allowed or denied, and used only stored data.
+	// isReusable is true if the last check was allowed or denied.
 	isReusable bool
 	// bytes is the size of the walk before the last check. maxGrowth is the most that one check has added to it.
 	bytes, maxGrowth int64
@@ -62,7 +63,7 @@ func (b *Batch) Check(ctx context.Context, g *Graph, v *store.View, r *Resolved,
 	if isDecided && cache != nil {
 		w.offer(Subcheck{Program: r.Program, Object: r.Object}, out, w.work())
 	}
-	b.isReusable = isDecided && r.IsStored()
+	b.isReusable = isDecided
 	return err
 }
 
@@ -100,8 +101,29 @@ func (b *Batch) Reset() {
 
 // isFor reports whether all values that w has memoized also hold for r. A failure belongs to one check.
 func (w *walk) isFor(r *Resolved) bool {
-	return slices.Equal(w.subjects, r.Subjects()) && r.IsStored() && w.now == r.Now && w.limits == r.limits &&
+	return slices.Equal(w.subjects, r.Subjects()) && w.hasSameData(r) && w.now == r.Now && w.limits == r.limits &&
 		w.err == nil && len(w.causes) == 0 && IsSameContext(w.caveats.context, r.Context)
+}
+
+// hasSameData reports whether w and r add the same contextual tuples and local objects to the stored data.
+//
+// Equal IDs are not enough, because each query numbers its own local objects. One ID may stand for the subject
+// user:ann in one check, and for user:bob or the object doc:new in the next.
+func (w *walk) hasSameData(r *Resolved) bool {
+	if r.IsStored() {
+		return w.contextual == nil && w.locals.n == 0
+	}
+	if w.contextual != r.contextual || w.locals.n != r.locals.n {
+		return false
+	}
+
+	// The indexed names come from the contextual tuples, so they are known to be equal.
+	for i := len(r.locals.index); i < r.locals.n; i++ {
+		if w.locals.get(i) != r.locals.get(i) {
+			return false
+		}
+	}
+	return true
 }
 
 // wasStopped reports whether the context, the scheduler or the cache has ended the walk.
