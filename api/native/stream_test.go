@@ -36,6 +36,25 @@ func (f *fixture) checkStream(t testing.TB) grpc.BidiStreamingClient[pembav1.Str
 	return stream
 }
 
+func TestStreamCheck_WorkersDoNotGrowWithTheCPUs(t *testing.T) {
+	const streams = 20
+	f := openWith(t)
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(64))
+
+	before := runtime.NumGoroutine()
+	for range streams {
+		stream := f.checkStream(t)
+		harness.Must(0, stream.Send(streamRequest(t, 1, "doc:a#view@user:ann", nil)))
+		harness.Must(stream.Recv())
+	}
+
+	// The handler and the client need a few goroutines too.
+	const limit = maxWorkers + 16
+	if got := (runtime.NumGoroutine() - before) / streams; got > limit {
+		t.Errorf("got %d goroutines per stream, want at most %d", got, limit)
+	}
+}
+
 // Each response of a stream must carry the ID of its request. The test keeps thousands of single checks
 // and batches in flight, with every kind of consistency.
 func TestStreamCheck_ResponsesCarryTheirRequestIDs(t *testing.T) {
