@@ -74,11 +74,12 @@ func (r *route) failOver(ctx context.Context, cause error) error {
 	return nil
 }
 
-// move switches to a random other connection that is not down. If there is none, it changes nothing.
+// move switches to a random connection that has another address and is not down. If there is none, it changes
+// nothing.
 func (r *route) move() {
-	current, candidates := r.index, 0
+	current, candidates := r.conn().Target(), 0
 	for i, conn := range r.load.Conns {
-		if i == current || isDown(conn) {
+		if conn.Target() == current || isDown(conn) {
 			continue
 		}
 		candidates++

@@ -65,6 +65,22 @@ func TestLoad_SurvivesARestartAndCountsItsCost(t *testing.T) {
 	}
 }
 
+func TestRoute_FailsOverToAnotherAddress(t *testing.T) {
+	var load Load
+	for range 8 {
+		load.Conns = append(load.Conns, connect(t, "127.0.0.1:1"), connect(t, "127.0.0.1:2"))
+	}
+
+	r := newRoute(&load, 0)
+	for range 100 {
+		failed := r.conn().Target()
+		r.move()
+		if r.conn().Target() == failed {
+			t.Fatalf("got another connection to %s, want the other address", failed)
+		}
+	}
+}
+
 func TestLoad_StopsRetryingAfterTheTimeout(t *testing.T) {
 	for _, op := range []Op{Check, Stream} {
 		inVirtualTime(t, func(t *testing.T) {

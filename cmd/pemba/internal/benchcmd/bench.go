@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -264,7 +265,7 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	f.IntVar(&o.batch, "batch-size", 0, "checks or tuples per request; 0 = 100 for batch, otherwise 1")
 	f.IntVar(&o.inFlight, "in-flight", 64, "concurrent requests per stream")
 	f.StringVar(&o.mix, "mix", bench.DefaultMix().String(), "proportion of each operation for mixed; list = both lists")
-	f.IntVar(&o.connections, "connections", 1, "connections to each address; a gRPC client uses one by default")
+	f.IntVar(&o.connections, "connections", 0, "connections to each address; 0 = one for every two CPUs of this machine")
 	f.StringVar(&o.consistency, "consistency", "any", "consistency `level` for checks and lists: any, at-least (with a token from the start) or latest")
 	f.DurationVar(&o.bound.P99, "target-p99", 0, "find the highest rate at which 99% of requests finish within this time; --rate is the starting rate")
 	f.Float64Var(&o.bound.MaxErrors, "max-error-ratio", 0.001, "with --target-p99: `share` of the requests that may fail or be rejected")
@@ -291,6 +292,12 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	cli.OnlyWith(cmd, cli.Setting{Flag: "baseline"}, "tolerance")
 }
 
+// connectionsPerAddress returns --connections or its default. One goroutine reads each connection, so a single
+// connection cannot saturate a large server.
+func (o *benchOptions) connectionsPerAddress() int {
+	return cmp.Or(o.connections, max(runtime.GOMAXPROCS(0)/2, 1))
+}
+
 // validate checks the values of the flags. Floating-point ranges are tested as !(min <= x && x <= max), which
 // also rejects NaN.
 func (o *benchOptions) validate() error {
@@ -299,7 +306,7 @@ func (o *benchOptions) validate() error {
 			return fmt.Errorf("--op %q: expected one of %s", op, joinOps(bench.Ops))
 		}
 	}
-	for _, n := range append([]int{o.rounds, o.connections, o.inFlight}, o.callers...) {
+	for _, n := range append([]int{o.rounds, o.connectionsPerAddress(), o.inFlight}, o.callers...) {
 		if n < 1 {
 			return fmt.Errorf("--callers, --rounds, --connections and --in-flight must be at least 1, not %d", n)
 		}

@@ -142,7 +142,7 @@ func (b *benchRun) dial() error {
 		return err
 	}
 	b.addrs, b.dialOptions = servers.Addrs, servers.Options
-	for n := range b.options.connections * len(b.addrs) {
+	for n := range b.options.connectionsPerAddress() * len(b.addrs) {
 		i := n % len(b.addrs)
 		conn, err := failover.Dial(b.addrs[i], servers.Options...)
 		if err != nil {
@@ -186,7 +186,7 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	report := &bench.Report{
 		Time: time.Now().UTC(), Commit: bench.Commit(), Machine: bench.ThisMachine(), Server: b.server, Addrs: b.addrs,
 		Op: bench.Op(o.ops[0]), Order: o.order, Skew: o.skew(), Consistency: o.consistency,
-		Connections: o.connections, Rate: o.rate, Batch: o.batch, InFlight: o.inFlight, Mix: b.mix.String(), Installed: b.installed,
+		Connections: o.connectionsPerAddress(), Rate: o.rate, Batch: o.batch, InFlight: o.inFlight, Mix: b.mix.String(), Installed: b.installed,
 	}
 	if report.Order == 0 {
 		report.Order = uint64(time.Now().UnixNano())
