@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/tenantname"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -24,11 +23,8 @@ type olderModelTuples map[tuple.Tuple]bool
 // findOlderTuples returns the tuples in updates that can be written only with AllowOlderModels. The newest
 // model g rejects such a tuple, but either an older model allows it or its shape was imported earlier.
 //
-// The result is empty unless v's tenant is an OpenFGA store. It is also empty during a restore.
+// v's tenant must be an OpenFGA store. The search may compile all of its models.
 func (tn *Tenant) findOlderTuples(ctx context.Context, v store.View, g *graph.Graph, updates []Update) (olderModelTuples, error) {
-	if !isOpenFGAStore(v) || tenantname.Name(v.Tenant()).IsRestoring() {
-		return nil, nil
-	}
 	search := olderModelSearch{tenant: *tn}
 	for _, u := range updates {
 		if u.Op != Delete {
@@ -215,18 +211,18 @@ func (o olderModelTuples) accept(g *graph.Graph, u *Update) error {
 	return checkOpenFGAUpdate(g, u)
 }
 
-// reject is like checkOpenFGAUpdate, but if the rejected tuple is in o, the error also explains how to write
-// it anyway.
-func (o olderModelTuples) reject(g *graph.Graph, u *Update) error {
+// checkAgainstNewestModel is like checkOpenFGAUpdate, but its error also mentions AllowOlderModels. The hint is
+// fixed, because finding out whether that option would help may compile every older model.
+func checkAgainstNewestModel(g *graph.Graph, u *Update) error {
 	err := checkOpenFGAUpdate(g, u)
 	rejection, ok := errors.AsType[*schema.NotAllowedError](err)
-	if !ok || !o[u.Tuple] {
+	if !ok {
 		return err
 	}
 	explained := *rejection
 	explained.Hint = cmp.Or(rejection.Hint, "change the tuple or the model") +
-		"; an older model allows the tuple, or its kind was copied into the store, but it has no effect under the newest model" +
-		"; to write it anyway, use --allow-older-models, or set allow_older_models in the API pemba.v1"
+		"; to write a tuple that only an older model allows, or whose kind was copied into the store, use --allow-older-models" +
+		" (allow_older_models in the API pemba.v1), but such a tuple has no effect under the newest model"
 	return &explained
 }
 

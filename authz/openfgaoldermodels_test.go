@@ -46,14 +46,15 @@ func (w *openFGAWorld) outcomesOf(text string, allowOlderModels bool) []string {
 	return outcomes
 }
 
-// onRequest is the outcome of a call that rejects a tuple, but says that allow_older_models would accept it.
+// onRequest is the outcome of a call that rejects a tuple, and mentions allow_older_models.
 const onRequest = "on request"
 
-// wantOutcomes checks the outcomes of ordinary calls, and that AllowOlderModels changes only onRequest, to "ok".
+// wantOutcomes checks that ordinary calls reject all tuples with the same hint, and that AllowOlderModels accepts
+// only those marked onRequest.
 func (w *openFGAWorld) wantOutcomes(wanted map[string]string) {
 	w.t.Helper()
 	for text, want := range wanted {
-		w.want(text, []string{want, want, want, want}, w.outcomesOf(text, false))
+		w.want(text, []string{onRequest, onRequest, onRequest, onRequest}, w.outcomesOf(text, false))
 		if want == onRequest {
 			want = "ok"
 		}
@@ -83,6 +84,24 @@ func TestOpenFGAStore_AcceptsWhatAnOlderModelAllowsOnlyOnRequest(t *testing.T) {
 	w.want("steps", []schema.Step{schema.StepGrant, schema.StepRevoke}, []schema.Step{order.Updates[0].Step, order.Updates[1].Step})
 	if got := w.change(OpenFGAWriteRequest{}, "doc:b#barred@user:mal"); got == "ok" {
 		t.Error("OpenFGA's write with the newest model: got ok, want an error")
+	}
+}
+
+func TestOpenFGAStore_RejectsATupleWithoutCompilingOlderModels(t *testing.T) {
+	w := newOpenFGAWorld(t)
+	w.model(banningModel)
+	w.model(firstModel)
+	v := harness.Must(w.in(w.id).open().view(t.Context(), Consistency{}))
+	w.compiler.cache.forget(tenantIDOf(v))
+
+	for _, allowOlderModels := range []bool{false, true} {
+		w.outcomesOf("doc:a#viewer@doc:b", allowOlderModels)
+
+		isCompiled := false
+		for text := range olderModelTexts(v) {
+			isCompiled = isCompiled || w.compiler.cache.find(text) != nil
+		}
+		w.want("an older model is compiled", allowOlderModels, isCompiled)
 	}
 }
 

@@ -114,7 +114,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
-	older, err := tn.findOlderTuples(ctx, v, g, r.Updates)
+	check, err := tn.updateCheck(ctx, v, g, r.Updates, r.AllowOlderModels)
 	if err != nil {
 		return nil, err
 	}
@@ -127,7 +127,6 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	}
 	now := reading.Time()
 	single := v.SingleRelations()
-	check := updateCheck(v, older, r.AllowOlderModels)
 	for i, u := range r.Updates {
 		if err := t.yield(ctx); err != nil {
 			return nil, err

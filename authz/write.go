@@ -280,20 +280,22 @@ func (tn *Tenant) writeCommandAt(ctx context.Context, v store.View, by Caller, r
 	return c, err
 }
 
-// updateCheck returns the function that validates an update for v's tenant. The set of tuples must come from
-// findOlderTuples.
-func updateCheck(v store.View, older olderModelTuples, allowOlderModels bool) func(*graph.Graph, *Update) error {
+// updateCheck returns the function that validates each of the updates for v's tenant, whose schema is g.
+func (tn *Tenant) updateCheck(
+	ctx context.Context, v store.View, g *graph.Graph, updates []Update, allowOlderModels bool,
+) (func(*graph.Graph, *Update) error, error) {
 	switch isRestoring := tenantname.Name(v.Tenant()).IsRestoring(); {
 	case isOpenFGAStore(v) && isRestoring:
-		return checkImportedOpenFGAUpdate
+		return checkImportedOpenFGAUpdate, nil
 	case isOpenFGAStore(v) && allowOlderModels:
-		return older.accept
+		older, err := tn.findOlderTuples(ctx, v, g, updates)
+		return older.accept, err
 	case isOpenFGAStore(v):
-		return older.reject
+		return checkAgainstNewestModel, nil
 	case isRestoring:
-		return checkRestored
+		return checkRestored, nil
 	}
-	return checkUpdate
+	return checkUpdate, nil
 }
 
 // checkUpdatesAt validates updates for v's tenant, whose schema is g. The rules depend on whether the tenant
@@ -303,11 +305,11 @@ func (tn *Tenant) checkUpdatesAt(ctx context.Context, v store.View, g *graph.Gra
 		// A migration accepts the same tuples as the restore with which it began.
 		return checkEach(ctx, tn.service.scheduler, g, updates, checkRestored)
 	}
-	older, err := tn.findOlderTuples(ctx, v, g, updates)
+	check, err := tn.updateCheck(ctx, v, g, updates, allowOlderModels)
 	if err != nil {
 		return err
 	}
-	if err := checkEach(ctx, tn.service.scheduler, g, updates, updateCheck(v, older, allowOlderModels)); err != nil {
+	if err := checkEach(ctx, tn.service.scheduler, g, updates, check); err != nil {
 		return err
 	}
 	if tenantname.Name(v.Tenant()).IsRestoring() {
