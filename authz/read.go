@@ -151,7 +151,10 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 	}
 	remaining := r.limit
 	stopped := false
-	pause := func() error { return r.task.Pause(ctx) }
+	pause := func() error {
+		r.task.join(ctx).EndPart()
+		return r.task.Pause(ctx)
+	}
 	scan := r.selection.scan
 	if r.isByAge {
 		scan = store.View.ScanByAge

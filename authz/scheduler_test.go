@@ -9,8 +9,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/pemba-authz/pemba/internal/work"
+	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/test/harness"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -56,6 +59,44 @@ func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 			t.Errorf("%s: %d slots are held, %v", name, held(), err)
 		}
 	}
+}
+
+// The export's client never stalls, so the export never frees its slot. The clock is virtual.
+func TestExport_TakesTurnsWithSlowRequests(t *testing.T) {
+	const steps, stepTime = 8, 50 * time.Millisecond
+	w := newWorld(t)
+	for step := range steps {
+		texts := make([]string, store.ScanStep)
+		for i := range texts {
+			texts[i] = fmt.Sprintf("doc:%d#viewer@user:%d", step, i)
+		}
+		w.touch(texts...)
+	}
+	reading := harness.Must(w.open().Export(t.Context(), ann, ReadRequest{}))
+
+	synctest.Test(t, func(t *testing.T) {
+		scheduler := work.NewScheduler(2)
+		reading.task.scheduler = scheduler
+		exported := make(chan error, 1)
+		go func() {
+			exported <- reading.Each(t.Context(), func(tuple.Tuple) bool {
+				<-time.After(stepTime / store.ScanStep)
+				return true
+			})
+		}()
+		<-time.After(3 * stepTime)
+
+		slow := &task{scheduler: scheduler}
+		for range 30 {
+			harness.Must(0, slow.Pause(t.Context()))
+			<-time.After(time.Millisecond)
+		}
+		if len(exported) > 0 {
+			t.Error("the slow request waited for the whole export")
+		}
+		slow.release()
+		harness.Must(0, <-exported)
+	})
 }
 
 // If a batch accepts only cheap queries, only its expensive queries fail.

@@ -47,8 +47,6 @@ func (s *server) streamObjects(r *fga.StreamedListObjectsRequest, stream fga.Ope
 	batch := guard.NewBatch(stream)
 	reply := &fga.StreamedListObjectsResponse{}
 	flush := func() error {
-		// A slow client must not hold one of the slots that limit concurrent expensive requests.
-		list.ReleaseSlot()
 		for _, id := range ids {
 			reply.Object = r.GetType() + ":" + id
 			if err := batch.Send(reply); err != nil {

@@ -209,6 +209,56 @@ func TestSlots_QuickTasksDoNotStarveASlowOne(t *testing.T) {
 	}
 }
 
+// export simulates a stream that runs for length, and calls endPart every 2 ms.
+func (s *Scheduler) export(ctx context.Context, length time.Duration, endPart func(*Task)) error {
+	const part = 2 * time.Millisecond
+	task := s.begin(ctx, of("shop"))
+	defer task.End()
+
+	for range length / part {
+		if err := task.Pause(ctx); err != nil {
+			return err
+		}
+		<-time.After(part)
+		endPart(task)
+	}
+	return nil
+}
+
+func TestSlots_ExportsDoNotStarveASlowTask(t *testing.T) {
+	const length = 100 * time.Millisecond
+	for name, endPart := range map[string]func(*Task){"keeps its slot": (*Task).EndPart, "frees its slot": (*Task).ReleaseSlot} {
+		for _, c := range []struct{ cpus, exports, quick int }{{2, 1, 0}, {2, 1, 32}, {2, 3, 4}, {8, 1, 32}, {8, 8, 0}} {
+			simulate(t, c.cpus, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
+				spawn(c.exports, func(ctx context.Context) { _ = s.export(ctx, time.Hour, endPart) })
+				spawn(c.quick, func(ctx context.Context) { _ = s.work(ctx, of("shop"), 4*time.Millisecond) })
+				<-time.After(2 * length)
+
+				ctx, cancel := context.WithTimeout(t.Context(), 10*length)
+				defer cancel()
+				if err := s.work(ctx, of("shop"), length); err != nil {
+					t.Errorf("%+v, an export %s: got %v, want the slow task to finish", c, name, err)
+				}
+			})
+		}
+	}
+}
+
+func TestSlots_SlowTasksDoNotStarveAnExport(t *testing.T) {
+	const length = 200 * time.Millisecond
+	for _, endPart := range []func(*Task){(*Task).EndPart, (*Task).ReleaseSlot} {
+		simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
+			spawn(4, func(ctx context.Context) { _ = s.work(ctx, of("shop"), length/2) })
+
+			ctx, cancel := context.WithTimeout(t.Context(), 20*length)
+			defer cancel()
+			if err := s.export(ctx, length, endPart); err != nil {
+				t.Errorf("got %v, want the export to finish", err)
+			}
+		})
+	}
+}
+
 func TestSlots_ATaskThatOverrunsItsSlicesDoesNotStarveQuickOnes(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *Scheduler, spawn func(int, func(context.Context))) {
 		spawn(1, func(ctx context.Context) {

@@ -10,6 +10,8 @@ import (
 const (
 	// timeSlice is how long a task keeps a long slot before it has to compete for one again.
 	timeSlice = 10 * time.Millisecond
+	// streamTurn is how long a stream may run before it goes to the back of its owner's queue. See Task.EndPart.
+	streamTurn = 5 * timeSlice
 	// shortBetweenSlices is a brief window after each time slice that lets an owner's short requests run.
 	// During the window, the owner's long slots do not count against its slot limit. Otherwise its short
 	// requests would have to wait for its long ones to finish.
@@ -30,10 +32,10 @@ const (
 type slot struct {
 	account *account
 	isLong  bool
-	// isUrgent, isRenewal and firstPause determine the priority of a request for a long slot. See
+	// isUrgent, isRenewal and queuedAt determine the priority of a request for a long slot. See
 	// compareSlots.
 	isUrgent, isRenewal bool
-	firstPause          time.Duration
+	queuedAt            time.Duration
 	// granted is closed when the task holds the slot.
 	granted chan struct{}
 
@@ -92,7 +94,14 @@ func (s *Scheduler) requestLong(t *Task, now time.Duration) (*slot, error) {
 		s.rejected++
 		return nil, &BudgetError{Budget: "expensive_requests", Owner: a.owner, Held: waiting, Needed: 1, Share: share}
 	}
-	wanted := &slot{account: a, isLong: true, isUrgent: t.config.IsUrgent, isRenewal: t.sliceEnd != 0, firstPause: t.firstPause, granted: make(chan struct{})}
+	wanted := &slot{
+		account:   a,
+		isLong:    true,
+		isUrgent:  t.config.IsUrgent,
+		isRenewal: t.sliceEnd != 0,
+		queuedAt:  max(t.firstPause, t.requeuedAt),
+		granted:   make(chan struct{}),
+	}
 	if waiting == 0 {
 		s.waitingOwners = append(s.waitingOwners, a)
 	}
@@ -202,12 +211,13 @@ func (s *slot) grant() {
 // compareSlots orders one owner's requests for long slots. Urgent tasks come first. Next come tasks that have
 // not had a slot yet, so that quick tasks do not wait for slow ones. But a steady stream of quick tasks must not
 // starve the slow ones, so once every two time slices a renewal is due, and tasks that have had a slot come
-// next instead. Ties go to the older task, so that few unfinished tasks hold memory at once.
+// next instead. Ties go to the older task, so that few unfinished tasks hold memory at once. A stream's age
+// counts from the end of its last turn.
 func compareSlots(a, b *slot, isRenewalDue bool) int {
 	return cmp.Or(
 		trueFirst(a.isUrgent, b.isUrgent),
 		trueFirst(a.isRenewal == isRenewalDue, b.isRenewal == isRenewalDue),
-		cmp.Compare(a.firstPause, b.firstPause),
+		cmp.Compare(a.queuedAt, b.queuedAt),
 	)
 }
 

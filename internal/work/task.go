@@ -83,6 +83,9 @@ type progress struct {
 	// firstPause is when the task first reached a scheduling point, or zero. ranBeforePause is how long it
 	// had run by then.
 	firstPause, ranBeforePause time.Duration
+	// requeuedAt is when the task last went to the back of its owner's queue, or zero. ranBeforeRequeue is how
+	// long it had run by then.
+	requeuedAt, ranBeforeRequeue time.Duration
 	// sliceEnd is the end of the current or last time slice, or zero if the task has had none.
 	sliceEnd time.Duration
 
@@ -285,7 +288,7 @@ func (t *Task) checkSend(watched uint64) {
 func (t *Task) hasLongSlot() bool { return t.slot != nil && t.slot.isLong }
 
 // ReleaseSlot frees the task's long slot, if it has one. The clock keeps running, and the next call to Pause
-// acquires another slot.
+// acquires another slot. ReleaseSlot implies EndPart.
 func (t *Task) ReleaseSlot() {
 	if t == nil {
 		return
@@ -294,6 +297,26 @@ func (t *Task) ReleaseSlot() {
 	defer t.mu.Unlock()
 	if t.hasLongSlot() {
 		t.settle()
+	}
+	t.endPartLocked()
+}
+
+// EndPart marks a point at which a stream, such as an export, can wait without holding much memory. If the task
+// has run for a whole streamTurn, it goes to the back of its owner's queue. Otherwise it would remain the oldest
+// task, and the owner's other slow requests would wait until it ends.
+func (t *Task) EndPart() {
+	if t == nil {
+		return
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.endPartLocked()
+}
+
+func (t *Task) endPartLocked() {
+	if t.ran-t.ranBeforeRequeue >= streamTurn {
+		t.requeuedAt = t.read
+		t.ranBeforeRequeue = t.ran
 	}
 }
 
