@@ -129,6 +129,32 @@ func TestOperations_RatesHaveSeveralValues(t *testing.T) {
 	}
 }
 
+func TestOperations_CheckLatencyCoversEveryAPI(t *testing.T) {
+	selector := regexp.MustCompile(`\{service!="grpc.health.v1.Health",method=~"(.*?)"\}`).FindStringSubmatch(harness.ReadFile(t, alerts))
+	if selector == nil {
+		t.Fatal("no alert selects checks and excludes health checks")
+	}
+	if !strings.Contains(harness.ReadFile(t, "../../deploy/grafana/pemba.json"), strings.ReplaceAll(selector[0], `"`, `\"`)) {
+		t.Errorf("the dashboard lacks the alert's selector %s", selector[0])
+	}
+
+	methods := regexp.MustCompile("^(" + selector[1] + ")$")
+	for _, method := range []string{
+		"Check", "BatchCheck", "StreamCheck/Check", "StreamCheck/BatchCheck", "Authorize", "BatchAuthorize",
+		"CheckPermission", "CheckBulkPermissions", "BulkCheckPermission", "Evaluation", "Evaluations",
+	} {
+		if !methods.MatchString(method) {
+			t.Errorf("the alert misses %s", method)
+		}
+	}
+	// The duration of StreamCheck is the lifetime of a stream.
+	for _, method := range []string{"StreamCheck", "DiffChecks"} {
+		if methods.MatchString(method) {
+			t.Errorf("the alert counts %s", method)
+		}
+	}
+}
+
 // TestRunbook_HasASectionForEachAlert follows the links of the alert rules.
 func TestRunbook_HasASectionForEachAlert(t *testing.T) {
 	rules := harness.ReadFile(t, alerts)

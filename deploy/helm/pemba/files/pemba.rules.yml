@@ -58,7 +58,7 @@ groups:
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operate/runbook.md#requests-fail
       - alert: PembaSlowChecks
         expr: >-
-          label_replace(histogram_quantile(0.99, sum by (instance, le) (rate(pemba_request_duration_seconds_bucket{method="Check"}[5m]))) > 0.05, "cause", "high_latency", "", "")
+          label_replace(histogram_quantile(0.99, sum by (instance, le) (rate(pemba_request_duration_seconds_bucket{service!="grpc.health.v1.Health",method=~"(StreamCheck/)?(Batch)?Check|(Bulk)?CheckPermission|CheckBulkPermissions|Evaluations?|(Batch)?Authorize"}[5m]))) > 0.05, "cause", "high_latency", "", "")
           or label_replace(sum by (instance) (rate(pemba_expensive_requests_rejected_total[5m])) > 0 or pemba_expensive_requests_waiting > 100, "cause", "expensive_requests", "", "")
         for: 10m
         labels: {severity: warning}
