@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -137,23 +138,31 @@ func TestInstall_OvertakesALocalSnapshot(t *testing.T) {
 	})
 }
 
+// strandLeader cuts off the leader with uncommitted entries that extend beyond the next leader's snapshot. It returns
+// the former leader, and the revision of a write after that snapshot.
+func strandLeader(t *testing.T, l *lab, ids []string) (old *labNode, rev uint64) {
+	t.Helper()
+	leader := l.leaderOf(t, ids...)
+	old = l.nodes[leader]
+	l.cut(leader)
+	for range 4 * disk.MinTrailingLogs {
+		old.raft.Barrier(0)
+	}
+
+	next := l.nodes[l.leaderOf(t, followers(leader, ids)...)].Node
+	for i := range 2 * disk.MinTrailingLogs {
+		propose(t, next, write(i))
+	}
+	harness.Must(0, next.Snapshot())
+
+	return old, propose(t, next, write(1000)).Revision
+}
+
 // An install empties the log, but Raft still remembers where the log ended.
 func TestInstall_UncommittedEntriesBeyondTheSnapshotCauseNoLoop(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, func(c *Config) { c.TrailingBytes = 1 })
-		leader := l.leaderOf(t, ids...)
-		old := l.nodes[leader]
-		l.cut(leader)
-		for range 4 * disk.MinTrailingLogs {
-			old.raft.Barrier(0)
-		}
-
-		next := l.nodes[l.leaderOf(t, followers(leader, ids)...)].Node
-		for i := range 2 * disk.MinTrailingLogs {
-			propose(t, next, write(i))
-		}
-		harness.Must(0, next.Snapshot())
-		rev := propose(t, next, write(1000)).Revision
+		old, rev := strandLeader(t, l, ids)
 
 		var installs atomic.Int64
 		l.beforeInstall.Store(new(func() {
@@ -166,5 +175,42 @@ func TestInstall_UncommittedEntriesBeyondTheSnapshotCauseNoLoop(t *testing.T) {
 		if got := installs.Load(); got != 1 {
 			t.Errorf("got %d snapshot transfers, want 1", got)
 		}
+	})
+}
+
+// failingDeleteLog fails one deletion after failsNext is set.
+type failingDeleteLog struct {
+	raft.LogStore
+	failsNext *atomic.Bool
+}
+
+func (l failingDeleteLog) DeleteRange(lo, hi uint64) error {
+	if l.failsNext.Swap(false) {
+		return syscall.EIO
+	}
+
+	return l.LogStore.DeleteRange(lo, hi)
+}
+
+// The next start deletes a log that a snapshot has replaced, so no acknowledged entry may be added to it.
+func TestInstall_NodeFailsIfItCannotEmptyItsLog(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		var failsNext atomic.Bool
+		ids := l.startThree(t, func(c *Config) {
+			c.TrailingBytes = 1
+			c.Disk.Log = failingDeleteLog{c.Disk.Log, &failsNext}
+		})
+		old, rev := strandLeader(t, l, ids)
+
+		failsNext.Store(true)
+		l.heal()
+		eventually(t, "the install has ended", func() bool { return old.Err() != nil || old.store.Revision() >= rev })
+		if old.store.Revision() >= rev {
+			t.Fatal("the node has added entries to its replaced log")
+		}
+
+		l.kill(old.cfg.NodeID)
+		restarted := l.start(t, old.cfg)
+		eventually(t, "the node has caught up", func() bool { return restarted.store.Revision() >= rev })
 	})
 }
