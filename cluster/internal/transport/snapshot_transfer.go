@@ -29,6 +29,7 @@ const (
 
 	// sendStallTimeout is how long a follower may accept no bytes of a snapshot, or respond to no keepalive.
 	// It is longer than the receiver's timeout, because the follower stops reading while it waits for its disk.
+	// Linux reopens a full receive window in steps of up to 2 MiB, so a disk below about 100 KB/s can count as stalled.
 	sendStallTimeout = 30 * time.Second
 	// sendPollInterval is how often a blocked write checks for progress.
 	sendPollInterval = time.Second
