@@ -302,8 +302,8 @@ func (t *Task) ReleaseSlot() {
 }
 
 // EndPart marks a point at which a stream, such as an export, can wait without holding much memory. If the task
-// has run for a whole streamTurn, it goes to the back of its owner's queue. Otherwise it would remain the oldest
-// task, and the owner's other slow requests would wait until it ends.
+// has run for a whole streamTurn, it goes to the back of its owner's queue. Without this, a stream would remain
+// the oldest task, and the owner's other slow requests would wait until it ends.
 func (t *Task) EndPart() {
 	if t == nil {
 		return
