@@ -99,7 +99,7 @@ func (l *log) loadOpen(s *segment) error {
 	valid := 0
 	for line := range bytes.Lines(data) {
 		p, isRecord, err := positionOf(line)
-		if err != nil || !isIntact(line) || isRecord && !p.isAfter(l.last) {
+		if err != nil || !isIntact(line) || (isRecord && !p.isAfter(l.last)) {
 			break
 		}
 		l.last = p

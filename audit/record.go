@@ -145,7 +145,7 @@ type position struct {
 const lastIndex = 1 << 30
 
 func (p position) isAfter(q position) bool {
-	return p.at > q.at || p.at == q.at && p.index > q.index
+	return p.at > q.at || (p.at == q.at && p.index > q.index)
 }
 
 // previous returns the highest position before p.
@@ -310,7 +310,7 @@ func kindOf(e *store.Effect) Kind {
 		changes := len(e.Deleted) + len(e.Written) + len(c.Records) + len(c.Event)
 		// Skip the status report that a sync writes every ten seconds, because it does not affect access.
 		isReport := len(c.Records) == 1 && strings.HasPrefix(c.Records[0].Key, store.SyncReportPrefix)
-		if changes > 1 || changes == 1 && !isReport {
+		if changes > 1 || (changes == 1 && !isReport) {
 			return Write
 		}
 	}

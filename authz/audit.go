@@ -194,7 +194,7 @@ func (s *Service) correlationID(ctx context.Context) string {
 // reserved or deleted, or if the write predates a restore of the cluster.
 func addTokens(r *audit.Record, t commitlog.Tenant) {
 	if r.Kind != audit.Write || tenantname.Name(r.Tenant).IsReserved() || r.Revision <= t.Incarnation ||
-		r.ClusterIncarnation() != t.ClusterIncarnation && !t.HasTerms {
+		(r.ClusterIncarnation() != t.ClusterIncarnation && !t.HasTerms) {
 		return
 	}
 	p := consistencytoken.Position{Cluster: t.Cluster, Incarnation: r.ClusterIncarnation(), Tenant: t.Incarnation, Revision: r.Revision}

@@ -308,7 +308,7 @@ func TestAuthorizedWrite_NeedsTheCheckScope(t *testing.T) {
 	for _, scopes := range []Scopes{AllScopes &^ ScopeCheck, ScopeWrite | ScopeCheck} {
 		ctx := WithPrivileges(t.Context(), &Privileges{Scopes: scopes})
 		_, err := w.openFor(ctx).Write(ctx, ann, writeIfAnnMay(t, "share"))
-		if mayCheck := scopes&ScopeCheck != 0; mayCheck && err != nil || !mayCheck && !hasReason(err, apierr.MissingScope) {
+		if mayCheck := scopes&ScopeCheck != 0; (mayCheck && err != nil) || (!mayCheck && !hasReason(err, apierr.MissingScope)) {
 			t.Errorf("with the scopes %v: got %v, want MISSING_SCOPE only without check", scopes.Names(), err)
 		}
 	}

@@ -320,7 +320,7 @@ func TestWrite_ErrorsAreNamed(t *testing.T) {
 	} {
 		_, err := w.open().Write(t.Context(), ann, tt.r)
 		var e *Error
-		if reasonOf(t, err) != tt.reason || errors.As(err, &e) && (e.Field != tt.field || e.Fix == "") {
+		if reasonOf(t, err) != tt.reason || (errors.As(err, &e) && (e.Field != tt.field || e.Fix == "")) {
 			t.Errorf("got %s at %q (%v), want %s at %q", e.Reason, e.Field, e, tt.reason, tt.field)
 		}
 	}
@@ -359,7 +359,7 @@ func TestWrite_ReplacesNoMoreThanACommandHolds(t *testing.T) {
 	w.touch("doc:a#viewer@group:eng#member")
 	_, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Replace, "doc:b#viewer@user:x", "doc:a#viewer@user:x")})
 	var e *Error
-	if reasonOf(t, err) != "LIMIT_EXCEEDED/replaced_tuples" || errors.As(err, &e) && (e.Code() != apierr.CodeFailedPrecondition || e.Field != "updates[1].tuple") {
+	if reasonOf(t, err) != "LIMIT_EXCEEDED/replaced_tuples" || (errors.As(err, &e) && (e.Code() != apierr.CodeFailedPrecondition || e.Field != "updates[1].tuple")) {
 		t.Errorf("got %+v", e)
 	}
 }

@@ -219,7 +219,7 @@ func (tn *Tenant) awaitToken(ctx context.Context, p consistencytoken.Position, f
 		return notReady()
 	}
 	digest, incarnation := tn.log.clusterIncarnation()
-	if incarnation == 0 || p.Cluster == digest && p.Incarnation > incarnation {
+	if incarnation == 0 || (p.Cluster == digest && p.Incarnation > incarnation) {
 		// The token may have been issued after a tenant creation or a recovery that this node has not seen
 		// yet.
 		if err := tn.log.catchUp(ctx); err != nil {

@@ -40,7 +40,7 @@ func (tn *Tenant) CreateAll(ctx context.Context, by Caller, tuples iter.Seq2[tup
 			return created, creationError(err, created)
 		}
 		u := Update{Op: Create, Tuple: t}
-		if len(batch) == store.MaxUpdates || len(batch) > 0 && size+u.Size() > maxBytes {
+		if len(batch) == store.MaxUpdates || (len(batch) > 0 && size+u.Size() > maxBytes) {
 			if err := flush(); err != nil {
 				return created, err
 			}

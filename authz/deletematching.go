@@ -264,7 +264,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 		}
 		return store.ScanSkipShape
 	}
-	hasCountedEnough := func() bool { return counted > d.remaining || matches > maxAtomicDeletes && !d.request.Strict }
+	hasCountedEnough := func() bool { return counted > d.remaining || (matches > maxAtomicDeletes && !d.request.Strict) }
 	err := d.scan(ctx, d.request.Filter, func(t tuple.Tuple) store.ScanAction {
 		noteShape(t)
 		matches++
@@ -408,7 +408,7 @@ func (d *deleter) add(ctx context.Context, t tuple.Tuple) error {
 	if d.writes == 0 {
 		batchSize = maxAtomicDeletes
 	}
-	if n := len(d.batch); n == batchSize || n > 0 && d.size+size > d.maxBytes {
+	if n := len(d.batch); n == batchSize || (n > 0 && d.size+size > d.maxBytes) {
 		if d.writes == 0 {
 			if err := d.requireSplittable(ctx); err != nil {
 				return err

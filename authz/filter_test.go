@@ -36,7 +36,7 @@ func TestFilter_MustNotNameAPermission(t *testing.T) {
 		"room:a#banned": true, "#enter@user:ann": true, "hall:a#enter@room:a#barred": true,
 	} {
 		for operation, err := range w.useFilter(harness.Must(tuple.ParseFilter(text))) {
-			if (err == nil) != isValid || err != nil && reasonOf(t, err) != "SCHEMA_VIOLATION" {
+			if (err == nil) != isValid || (err != nil && reasonOf(t, err) != "SCHEMA_VIOLATION") {
 				t.Errorf("%s with %s: got %v, want success: %t", operation, text, err, isValid)
 			}
 		}
@@ -59,7 +59,7 @@ func TestFilter_FindsTheOrphansOfAPermission(t *testing.T) {
 	harness.Must(s.store(t.Context()).WriteModel(t.Context(), ann, Model{Original: []byte("2"), Schema: filterSchema}))
 	for _, hasOrphan := range []bool{true, false} {
 		for operation, err := range w.useFilter(tuple.Filter{Type: "room", ID: "a", Relation: "barred"}) {
-			if want := hasOrphan && operation != "precondition"; (err == nil) != want || err != nil && reasonOf(t, err) != "SCHEMA_VIOLATION" {
+			if want := hasOrphan && operation != "precondition"; (err == nil) != want || (err != nil && reasonOf(t, err) != "SCHEMA_VIOLATION") {
 				t.Errorf("%s, with an orphan: %t: got %v, want success: %t", operation, hasOrphan, err, want)
 			}
 		}

@@ -263,7 +263,7 @@ func TestCount_MatchesTheList(t *testing.T) {
 					t.Fatal(err)
 				}
 				part, err := l.Count(t.Context())
-				if err != nil || limit > 0 && part.Results > int64(limit) {
+				if err != nil || (limit > 0 && part.Results > int64(limit)) {
 					t.Fatal(part, err)
 				}
 				got.Results, got.Conditional = got.Results+part.Results, got.Conditional+part.Conditional

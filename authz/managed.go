@@ -199,7 +199,7 @@ func (m managers) withBanLinkWarning(g *graph.Graph, err error) error {
 func requireWriter(v store.View, c *store.Command, writer string) error {
 	c.SyncsCheckedAt = v.Revision()
 	m := managersOf(v)
-	if writer == "" && m.isEmpty() || tenantname.Name(v.Tenant()).IsRestoring() {
+	if (writer == "" && m.isEmpty()) || tenantname.Name(v.Tenant()).IsRestoring() {
 		return nil
 	}
 	for i := range c.Updates {

@@ -73,7 +73,7 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, r MigrationWrit
 		return err
 	}
 	current, _, hasMarker := v.Record(store.MigrationRecord)
-	if !hasMarker || string(current) != r.RunID && !r.TakeOver {
+	if !hasMarker || (string(current) != r.RunID && !r.TakeOver) {
 		return migrationEnded(tn.name.shown)
 	}
 	fenced := tn.Retrying()

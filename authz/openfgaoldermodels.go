@@ -190,7 +190,7 @@ func (o *olderModelSearch) try(ctx context.Context, g *graph.Graph, accepts func
 	defer t.release()
 	remaining := o.pending[:0]
 	for i, candidate := range o.pending {
-		if candidate.Context != "" || i > 0 && i%updatesPerYield == 0 {
+		if candidate.Context != "" || (i > 0 && i%updatesPerYield == 0) {
 			if err := t.yield(ctx); err != nil {
 				return err
 			}

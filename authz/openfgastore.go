@@ -260,7 +260,7 @@ func (s OpenFGAStores) List(ctx context.Context, name, from string, limit int) (
 		}
 		st, isStore := parseOpenFGAStore(t.Name, t.StoreRecord)
 		switch {
-		case !isStore || !ValidULID(t.Name) || name != "" && st.Name != name:
+		case !isStore || !ValidULID(t.Name) || (name != "" && st.Name != name):
 			// The request does not select this tenant.
 		case len(stores) == limit:
 			return stores, s.service.own.cursorOfKey(stores[limit-1].ID, "stores", name), nil

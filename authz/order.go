@@ -244,7 +244,7 @@ func onlyRevokes(g *graph.Graph, v store.View, updates []Update) bool {
 // restrictsStored reports whether t adds a caveat or an earlier expiry to a stored tuple.
 func restrictsStored(v store.View, t tuple.Tuple) bool {
 	old, ok := v.Stored(t.Key())
-	keepsCaveat := old.Caveat == "" || old.Caveat == t.Caveat && old.Context == t.Context
+	keepsCaveat := old.Caveat == "" || (old.Caveat == t.Caveat && old.Context == t.Context)
 	endsNoLater := old.ExpireTime.IsZero() || unixnano.HasPassed(t.ExpireTime, old.ExpireTime.UnixNano())
 	return ok && keepsCaveat && endsNoLater
 }

@@ -37,7 +37,7 @@ func TestWrite_UpdatesUnchangedSeesOnlyItsOwnTuples(t *testing.T) {
 		_, err := w.open().Write(t.Context(), ann, WriteRequest{
 			Updates: updates(t, Touch, "doc:a#viewer@user:"+user), Preconditions: []Precondition{{Kind: UpdatesUnchanged, Since: since}},
 		})
-		if (err == nil) != holds || err != nil && reasonOf(t, err) != "PRECONDITION_FAILED" {
+		if (err == nil) != holds || (err != nil && reasonOf(t, err) != "PRECONDITION_FAILED") {
 			t.Errorf("%s: %v", user, err)
 		}
 	}
@@ -63,7 +63,7 @@ func TestWrite_AFullTenantAcceptsRevocations(t *testing.T) {
 		{[]string{"doc:a#viewer@user:2[expiration:2101-01-01T00:00:00Z]"}, false},
 	} {
 		_, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, tt.tuples...)})
-		if (err == nil) != tt.fits || err != nil && reasonOf(t, err) != "TENANT_QUOTA_EXCEEDED" {
+		if (err == nil) != tt.fits || (err != nil && reasonOf(t, err) != "TENANT_QUOTA_EXCEEDED") {
 			t.Errorf("%v: %v", tt.tuples, err)
 		}
 	}

@@ -84,7 +84,7 @@ func clusterPredecessors(system store.View) []store.Predecessor {
 func (tn *Tenant) viewAfterRestore(ctx context.Context, token string, p consistencytoken.Position, rejected error) (store.View, error) {
 	digest, incarnation := tn.log.clusterIncarnation()
 	isOwn := p.Cluster == digest && p.Incarnation == incarnation
-	if !tn.log.Ready() || ctx.Err() != nil || isOwn && !hasReason(rejected, apierr.TenantMismatch) {
+	if !tn.log.Ready() || ctx.Err() != nil || (isOwn && !hasReason(rejected, apierr.TenantMismatch)) {
 		return store.View{}, rejected
 	}
 	// Check the age before taking the view, so that the view is at least as fresh as the age that was

@@ -167,7 +167,7 @@ func (r *Privileges) ForeignTenant(e *Error) string {
 // ValidTenantPattern reports whether pattern is a valid element of Privileges.Tenants.
 func ValidTenantPattern(pattern string) bool {
 	prefix, isPattern := strings.CutSuffix(pattern, "*")
-	return isPattern && prefix == "" || store.ValidTenant(prefix)
+	return (isPattern && prefix == "") || store.ValidTenant(prefix)
 }
 
 type privilegesKey struct{}

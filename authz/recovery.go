@@ -35,7 +35,7 @@ func (h historyID) follow(source commitlog.Source) (historyID, bool) {
 	now := historyOf(source)
 	// Probe with revision 1. If the store does not contain even that revision of h, a recovery has
 	// invalidated all of h's tokens.
-	if now == h || now.rewinds == h.rewinds && source.Store().Contains(h.cluster, h.incarnation, 1) {
+	if now == h || (now.rewinds == h.rewinds && source.Store().Contains(h.cluster, h.incarnation, 1)) {
 		return now, true
 	}
 	return h, false

@@ -97,7 +97,7 @@ func (w *world) deleteObject(r DeleteObjectRequest) string {
 	for _, t := range before {
 		isGone, isDeleted, isKept := !slices.Contains(after, t), slices.Contains(deleted, t), slices.Contains(kept, t)
 		isReported := names(t, r.Object) == (isDeleted != isKept) && isGone == (isDeleted && !r.DryRun)
-		if err == nil && !isReported || isGone && (r.DryRun || !names(t, r.Object)) {
+		if (err == nil && !isReported) || (isGone && (r.DryRun || !names(t, r.Object))) {
 			w.t.Errorf("%+v: got gone=%t, deleted=%t and kept=%t for %s", r, isGone, isDeleted, isKept, t)
 		}
 		if names(t, r.Object) && !isGone && !isDeleted {
@@ -419,7 +419,7 @@ func TestDeleteObject_AdviceBesideASyncLiftsNoBan(t *testing.T) {
 		"a type without a link":       {deleteMatching("group", "g"), never},
 		"a user in a row without one": {deleteObject("user:bob"), never},
 	} {
-		if c.err == nil || !strings.Contains(c.err.Error(), c.warning) || c.warning == never && strings.Contains(c.err.Error(), "lift") {
+		if c.err == nil || !strings.Contains(c.err.Error(), c.warning) || (c.warning == never && strings.Contains(c.err.Error(), "lift")) {
 			t.Errorf("%s: got %v, want an error with the warning %q", name, c.err, c.warning)
 		}
 	}

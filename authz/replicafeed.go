@@ -223,7 +223,7 @@ func (f *replicaFeed) run(ctx context.Context) error {
 		}
 
 		// Publish changes at once, and revisions without changes after positionDelay.
-		if changes.size > 0 || read > published && now.Sub(unpublishedSince) >= f.positionDelay() {
+		if changes.size > 0 || (read > published && now.Sub(unpublishedSince) >= f.positionDelay()) {
 			if now.Sub(countedAt) >= countInterval {
 				n, rev, err := data.CountTuples(f.key.tenant, f.key.incarnation, f.types)
 				// The count is useful only if it is for the revision just read. Otherwise leave it to a later

@@ -68,7 +68,7 @@ func (rt *ReservedTenant) Follow(ctx context.Context) {
 		err := rt.tenant.log.Wait(waitCtx, upTo+1)
 		cancel()
 		isTemporary := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, commitlog.ErrDiskHangs)
-		if err != nil && !isTemporary || ctx.Err() != nil {
+		if (err != nil && !isTemporary) || ctx.Err() != nil {
 			return
 		}
 	}

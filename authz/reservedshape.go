@@ -34,7 +34,7 @@ func (v *ReservedView) resolve(r *Shape) *shapeSymbols {
 	cached := r.symbols.Load()
 	// A complete result stays valid as long as the symbol table does. An incomplete result is valid only for
 	// the same data, because the missing names may be added later.
-	if cached != nil && cached.symbols == table && (cached.shape != 0 || cached.stateID != 0 && cached.stateID == v.StateID()) {
+	if cached != nil && cached.symbols == table && (cached.shape != 0 || (cached.stateID != 0 && cached.stateID == v.StateID())) {
 		return cached
 	}
 	resolved := &shapeSymbols{symbols: table, typ: table.Lookup(r.Type), subjectType: table.Lookup(r.SubjectType), stateID: v.StateID()}

@@ -47,7 +47,7 @@ func (l *openLog) replicateOrPreview(ctx context.Context, c store.Command) (stor
 	for isFirst := true; ; isFirst = false {
 		out, err := l.attempt(ctx, c)
 		isFull := errors.Is(err, commitlog.ErrStoreFull)
-		if !isFull && !errors.Is(err, commitlog.ErrDiskFull) || c.Kind != store.KindWrite || c.RequestID == "" && !c.OnlyRevokes() {
+		if (!isFull && !errors.Is(err, commitlog.ErrDiskFull)) || c.Kind != store.KindWrite || (c.RequestID == "" && !c.OnlyRevokes()) {
 			return out, l.adviseOnDeletion(c, err)
 		}
 		if err := l.readIndex(ctx); err != nil {

@@ -121,7 +121,7 @@ definition doc { relation viewer: user | user with loops }`)
 		t.Fatal(err)
 	}
 	for i, got := range batchResult.Results {
-		if expensive := i%10 == 5; errors.Is(got.Err, errExpensive) != expensive || !expensive && got.Decision != Allowed {
+		if expensive := i%10 == 5; errors.Is(got.Err, errExpensive) != expensive || (!expensive && got.Decision != Allowed) {
 			t.Errorf("question %d: %v, %v", i, got.Decision, got.Err)
 		}
 	}

@@ -156,7 +156,7 @@ func (n *nextSchema) release() {
 // by writing a model. It allows a write that sets constraints and leaves the schema's text unchanged.
 func rejectForOpenFGAStore(v store.View, source string, constraints *Constraints) *Error {
 	current, _, hasModel := v.Record(store.SchemaRecord)
-	if !isOpenFGAStore(v) || constraints != nil && hasModel && string(current) == source {
+	if !isOpenFGAStore(v) || (constraints != nil && hasModel && string(current) == source) {
 		return nil
 	}
 	return tenantHasModels(v.Tenant())

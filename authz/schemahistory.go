@@ -156,7 +156,7 @@ func schemaVersionKey(number uint64) string {
 func (s Schemas) records(ctx context.Context, v store.View, by Caller, source string, constraints constraintChange) ([]store.RecordUpdate, error) {
 	records := append([]store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(source)}}, constraints.records()...)
 	current, _, hasSchema := v.Record(store.SchemaRecord)
-	if isOpenFGAStore(v) || hasSchema && string(current) == source && constraints.isEmpty() {
+	if isOpenFGAStore(v) || (hasSchema && string(current) == source && constraints.isEmpty()) {
 		// Do not add a version. An OpenFGA store needs none, because its models serve as its history. An
 		// unchanged schema gets none, so that redeploying it does not push older versions out.
 		return records, nil

@@ -24,7 +24,7 @@ func (w *world) register() SyncFence {
 // wantReason fails the test unless err has the reason want. The reason "" stands for no error.
 func (w *world) wantReason(err error, want string) {
 	w.t.Helper()
-	if (err == nil) != (want == "") || err != nil && reasonOf(w.t, err) != want {
+	if (err == nil) != (want == "") || (err != nil && reasonOf(w.t, err) != want) {
 		w.t.Errorf("got %v, want the reason %q", err, want)
 	}
 }

@@ -43,7 +43,7 @@ type TenantQuota struct {
 // SetTenantQuota sets the maximum size of a tenant, and returns the quota that applies afterward. maxSize is
 // a number of bytes, NoQuota or DefaultQuota.
 func (s *Service) SetTenantQuota(ctx context.Context, by Caller, tenant string, maxSize int64) (TenantQuota, error) {
-	if maxSize < NoQuota || maxSize > DefaultQuota && maxSize < admission.MinLimit {
+	if maxSize < NoQuota || (maxSize > DefaultQuota && maxSize < admission.MinLimit) {
 		return TenantQuota{}, &Error{Reason: apierr.InvalidField, Field: "max_size_bytes",
 			Message: "the quota is in bytes and too small", Fix: "use at least 64 KiB"}
 	}

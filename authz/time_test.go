@@ -58,7 +58,7 @@ func TestTime_BanThatTheWatermarkWouldEndIsRejected(t *testing.T) {
 		"doc:a#viewer@user:eve[expiration:2030-01-01T12:30:00Z]": false,
 	} {
 		_, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, text)})
-		if (err != nil) != isRejected || isRejected && reasonOf(t, err) != "INVALID_STATE/tuple_already_expired" {
+		if (err != nil) != isRejected || (isRejected && reasonOf(t, err) != "INVALID_STATE/tuple_already_expired") {
 			t.Errorf("%s: got %v, want a refusal to be %v", text, err, isRejected)
 		}
 	}

@@ -259,7 +259,7 @@ func (w *Watch) wait(ctx context.Context) bool {
 
 // selects reports whether t passes the watch's types, its filter and one of its anyOf filters.
 func (w *Watch) selects(t tuple.Tuple) bool {
-	if len(w.types) > 0 && !slices.Contains(w.types, t.Object.Type) || !w.filter.Matches(t) {
+	if (len(w.types) > 0 && !slices.Contains(w.types, t.Object.Type)) || !w.filter.Matches(t) {
 		return false
 	}
 	return len(w.anyOf) == 0 || slices.ContainsFunc(w.anyOf, func(f tuple.Filter) bool { return f.Matches(t) })
@@ -424,7 +424,7 @@ func (w *Watch) requested(changes []TupleChange) []TupleChange {
 	for i := range changes {
 		// Compare the IDs first. That is a fast path for watches that select few tuples.
 		t := &changes[i].Tuple
-		isOther := w.filter.ID != "" && w.filter.ID != t.Object.ID || w.filter.SubjectID != "" && w.filter.SubjectID != t.Subject.ID
+		isOther := (w.filter.ID != "" && w.filter.ID != t.Object.ID) || (w.filter.SubjectID != "" && w.filter.SubjectID != t.Subject.ID)
 		if !isOther && w.selects(*t) {
 			selected = append(selected, changes[i])
 		}

@@ -334,7 +334,7 @@ func checkEach(ctx context.Context, scheduler *work.Scheduler, g *graph.Graph, u
 	}
 	duplicate, first, hasDuplicate := store.FirstDuplicate(updates)
 	for i := range updates {
-		if hasContext(updates[i]) || i > 0 && i%updatesPerYield == 0 {
+		if hasContext(updates[i]) || (i > 0 && i%updatesPerYield == 0) {
 			if err := t.yield(ctx); err != nil {
 				return err
 			}

@@ -74,7 +74,7 @@ func TestClient_IsMeasuredAndVerified(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, s := range series {
-		if s.Rounds[0].Requests != 100 || s.Op != Write && s.Verified < 25 || s.Quantile(0.99) < s.Quantile(0.5) {
+		if s.Rounds[0].Requests != 100 || (s.Op != Write && s.Verified < 25) || s.Quantile(0.99) < s.Quantile(0.5) {
 			t.Errorf("%s: %+v", s.Op, s)
 		}
 	}

@@ -163,7 +163,7 @@ func shuffle[T any](random *rand.Rand, s []T) {
 // time.
 func (w *drawing) hasSpent(share float64) bool {
 	isLate := time.Since(w.start).Seconds() > share*w.Time.Seconds()/2
-	return w.spent >= share*float64(w.Checks) || isLate && w.spent >= share*minDrawn
+	return w.spent >= share*float64(w.Checks) || (isLate && w.spent >= share*minDrawn)
 }
 
 // A drawing has four phases: it reads objects, lists subjects, reads subjects and sends checks. Each phase
@@ -226,7 +226,7 @@ func (w *drawing) addPairs(ctx context.Context, objects []string, subjects []tup
 			// Skip duplicates.
 		case w.isListed[w.query(q.Object.ID, tuple.Subject{Type: q.Subject.Type})]:
 			w.add(q, pb.Decision_DECISION_DENIED)
-		case w.sampled < minSample || needsChecks && !w.hasSpent(checksShare):
+		case w.sampled < minSample || (needsChecks && !w.hasSpent(checksShare)):
 			if err := w.check(ctx, q); err != nil {
 				return err
 			}

@@ -86,7 +86,7 @@ type Load struct {
 
 func (l *Load) validate() error {
 	switch {
-	case len(l.Conns)+len(l.Clients) == 0 || l.Callers < 1 || l.Duration <= 0 && l.Requests <= 0:
+	case len(l.Conns)+len(l.Clients) == 0 || l.Callers < 1 || (l.Duration <= 0 && l.Requests <= 0):
 		return errors.New("a load needs a connection, a caller, and a duration or a number of requests")
 	case !l.Op.Valid():
 		return fmt.Errorf("%q is not an operation", l.Op)

@@ -59,7 +59,7 @@ func (l *Load) begin(ctx context.Context) *schedule {
 // arrivals returns the number of requests in an open loop.
 func (l *Load) arrivals() int64 {
 	n := int64(l.Rate * l.Duration.Seconds())
-	if l.Duration <= 0 || l.Requests > 0 && l.Requests < n {
+	if l.Duration <= 0 || (l.Requests > 0 && l.Requests < n) {
 		n = l.Requests
 	}
 	return n
@@ -102,7 +102,7 @@ func (s *schedule) feed(ctx context.Context, n int64) {
 // end of the run.
 func (s *schedule) next(ctx context.Context) (time.Time, bool) {
 	if s.due == nil {
-		if s.isDone() || ctx.Err() != nil || s.load.Requests > 0 && s.remaining.Add(-1) < 0 {
+		if s.isDone() || ctx.Err() != nil || (s.load.Requests > 0 && s.remaining.Add(-1) < 0) {
 			return time.Time{}, false
 		}
 		return time.Now(), true

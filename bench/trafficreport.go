@@ -99,7 +99,7 @@ func (t *traffic) topExpensive() (all []Expensive) {
 	reads := func(q Query) int64 { return q.detail.reads.Load() }
 	var top []Query
 	for _, q := range t.queries {
-		isTooCheap := reads(q) <= 0 || len(top) == maxExpensive && reads(q) <= reads(top[maxExpensive-1])
+		isTooCheap := reads(q) <= 0 || (len(top) == maxExpensive && reads(q) <= reads(top[maxExpensive-1]))
 		if isTooCheap || slices.Contains(top, q) {
 			continue
 		}

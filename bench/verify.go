@@ -137,7 +137,7 @@ func (r *reference) reachable(q *Query) []tuple.Tuple {
 		for _, t := range r.tuples(object) {
 			next := t.Subject.Object()
 			isEnd := next == q.Subject.Object() || t.Subject.IsWildcard()
-			if !mayLeadOn(t) || !isEnd && !seen[next] && !slices.ContainsFunc(r.tuples(next), mayLeadOn) {
+			if !mayLeadOn(t) || (!isEnd && !seen[next] && !slices.ContainsFunc(r.tuples(next), mayLeadOn)) {
 				continue
 			}
 			out = append(out, t)

@@ -89,7 +89,7 @@ func TestSubcheck_IsSharedBetweenObjects(t *testing.T) {
 	for i := range 20 {
 		w.change(store.OpTouch, fmt.Sprintf("book:b%d#reader@user:bob", i))
 		a := w.check(w.page(i, "view", map[string]any{"age": float64(20 + i%2), "hour": float64(i)}))
-		if a.Decision != graph.Allowed || a.Until != noon+int64(time.Hour) || i >= 5 && a.Reads > 10 {
+		if a.Decision != graph.Allowed || a.Until != noon+int64(time.Hour) || (i >= 5 && a.Reads > 10) {
 			t.Errorf("page %d: got %+v, want allowed for an hour, and from page 5 on with at most 10 reads", i, a)
 		}
 	}
@@ -127,7 +127,7 @@ func TestBatch_SharesItsWalk(t *testing.T) {
 	qs[99].Context["x"] = math.Copysign(0, -1)
 	results := w.batch(w.graph, w.view(0), qs...)
 	for i, got := range results[:99] {
-		if got.Result.Decision != graph.Allowed || i > 0 && got.Result.Reads > 10 {
+		if got.Result.Decision != graph.Allowed || (i > 0 && got.Result.Reads > 10) {
 			t.Errorf("page %d: got %+v, want allowed with at most 10 reads", i, got)
 		}
 	}

@@ -62,7 +62,7 @@ func TestCheck_AllocatesLittleMoreThanAPlainStub(t *testing.T) {
 	}
 	// The counts include allocations by other goroutines, so use the minimum of several measurements.
 	before, after := math.Inf(1), math.Inf(1)
-	for i := 0; i < 3 || i < 10 && after > before+capacity; i++ {
+	for i := 0; i < 3 || (i < 10 && after > before+capacity); i++ {
 		before = min(before, testing.AllocsPerRun(calls, func() { _ = plain(stub) }))
 		after = min(after, testing.AllocsPerRun(calls, func() { _ = own(c, request) }))
 	}

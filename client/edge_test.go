@@ -62,7 +62,7 @@ func TestEdge_FallsBackOnlyAfterSomeErrors(t *testing.T) {
 			}}
 			client := dial(t, Config{Addrs: []string{(&fake{check: allow}).serve(t)}, Edge: edge.serve(t)})
 			result, err := client.Decide(t.Context(), checkOf(t, "doc:a#view@user:ann"))
-			if result.Allowed() != c.isAllowed || !c.isAllowed && ReasonOf(err) != c.reason {
+			if result.Allowed() != c.isAllowed || (!c.isAllowed && ReasonOf(err) != c.reason) {
 				t.Errorf("after %s: got %v and the error %v, want the cluster's answer: %t", c.reason, result.Decision, err, c.isAllowed)
 			}
 		})

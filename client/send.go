@@ -64,7 +64,7 @@ func (u *unaryCall) mayOverlap(ctx context.Context) bool {
 	}
 	md, _ := metadata.FromOutgoingContext(ctx)
 	isIAM := strings.HasPrefix(u.method, "/pemba.iam.") || strings.HasPrefix(u.method, "/yandex.cloud.")
-	return failover.IsReadOnly(u.method) || slices.Contains(issuingMethods, u.method) || isIAM && len(md.Get("idempotency-key")) > 0
+	return failover.IsReadOnly(u.method) || slices.Contains(issuingMethods, u.method) || (isIAM && len(md.Get("idempotency-key")) > 0)
 }
 
 // mayRetry reports whether the request may be retried after an attempt that may have taken effect.
@@ -127,7 +127,7 @@ func (c *Client) sendAttempt(ctx context.Context, call *failover.Call, first *fa
 		err := s.Conn.Invoke(c.headers.forRequest(ctx, u.request), u.method, u.request, reply, append(slices.Clip(options), grpc.Peer(&sentTo))...)
 		// Record successful attempts too. If the other hedged attempt fails first, Hedge may report that
 		// error and discard the success.
-		if err == nil || sentTo.Addr != nil && failover.MayHaveApplied(err) {
+		if err == nil || (sentTo.Addr != nil && failover.MayHaveApplied(err)) {
 			mayHaveApplied.Store(true)
 		}
 		return err

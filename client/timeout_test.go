@@ -130,7 +130,7 @@ func TestTimeout_AChangeWithoutARequestIDNeverOverlaps(t *testing.T) {
 		for reply, wantSuccess := range map[scriptedReply]bool{slowReply: true, noReply: false} {
 			addrs, requests := scriptedServers(t, 3, reply)
 			_, err := pb.NewTupleServiceClient(connect(addrs).RetryingConn()).Write(t.Context(), &pb.WriteRequest{})
-			if (err == nil) != wantSuccess || err != nil && !errorOf("", err).MayHaveApplied || requests.Load() != 1 {
+			if (err == nil) != wantSuccess || (err != nil && !errorOf("", err).MayHaveApplied) || requests.Load() != 1 {
 				t.Errorf("with a reply after %v: got %v after %d requests, want one request", reply.after, err, requests.Load())
 			}
 		}

@@ -183,7 +183,7 @@ func (t *tokens) at(tenant string, i int) (token string, isNewest bool) {
 // failover would also accept the token of a lost write.
 func (t *tokens) confirm(tenant, token, responseToken string) bool {
 	p, q := positionOf(token), positionOf(responseToken)
-	if responseToken == "" || p.Cluster == q.Cluster && p.Incarnation == q.Incarnation {
+	if responseToken == "" || (p.Cluster == q.Cluster && p.Incarnation == q.Incarnation) {
 		return false
 	}
 	t.remove(tenant, token)

@@ -243,7 +243,7 @@ func TestWrite_RejectsCheckSettingsThatItCannotHonor(t *testing.T) {
 		"an invalid context": {Check{Context: map[string]any{"f": func() {}}}, "preconditions[1].allowed.context_json"},
 	} {
 		_, err := c.writeMessage(&WriteRequest{RequestID: "id", Preconditions: []Precondition{SchemaUnchangedSince("t")}, IfAllowed: []Check{test.check}}, nil)
-		if (err == nil) != (test.wantField == "") || err != nil && errorOf("", err).Field != test.wantField {
+		if (err == nil) != (test.wantField == "") || (err != nil && errorOf("", err).Field != test.wantField) {
 			t.Errorf("%s: got %v, want the invalid field %q", name, err, test.wantField)
 		}
 	}

@@ -112,7 +112,7 @@ func (j *joiner) planBootstrap(infos []NodeInfo, promised *BootstrapPlan) *Boots
 	self := j.Info()
 	candidates := []InitialMember{{ID: self.NodeID, Disk: self.DiskID, Addr: self.Addr, Level: j.cfg.level}}
 	for _, s := range infos {
-		isAvailable := s.Stage == Fresh || s.Stage == Promised && promised != nil && s.ClusterID == promised.Cluster
+		isAvailable := s.Stage == Fresh || (s.Stage == Promised && promised != nil && s.ClusterID == promised.Cluster)
 		if isAvailable && s.Expect == j.cfg.BootstrapExpect {
 			candidates = append(candidates, InitialMember{ID: s.NodeID, Disk: s.DiskID, Addr: s.Addr, Level: s.Level})
 		}
@@ -225,7 +225,7 @@ func (j *joiner) checkProposer(ctx context.Context, p *BootstrapPlan) error {
 	proposer := p.InitialMembers[0]
 	s, err := j.anyNodeAt(proposer.Addr).Info(ctx)
 	switch {
-	case err != nil || s.DiskID == proposer.Disk && s.ClusterID == p.Cluster:
+	case err != nil || (s.DiskID == proposer.Disk && s.ClusterID == p.Cluster):
 		return nil
 	case s.DiskID != proposer.Disk:
 		return fmt.Errorf("cluster %s cannot be bootstrapped without node %s, but at its address %s a node with another data directory answers; "+

@@ -171,7 +171,7 @@ func (l *lab) initialMembers(t *testing.T, rng *rand.Rand, n int) map[string]*fl
 func (l *lab) restartFailed(t *testing.T, rng *rand.Rand) {
 	for _, id := range []string{"n1", "n2", "n3", "n4", "n5"} {
 		n := l.nodes[id]
-		if n == nil || n.Err() == nil && rng.IntN(20) > 0 {
+		if n == nil || (n.Err() == nil && rng.IntN(20) > 0) {
 			continue
 		}
 		l.kill(id)

@@ -91,7 +91,7 @@ func TestCorruption_InTheLeadersLogDoesNotSpread(t *testing.T) {
 				late := l.start(t, m.late)
 				l.awaitReady(t, m.late.NodeID)
 				var got raft.Log
-				if err := m.late.Disk.Log.GetLog(m.index, &got); err == nil && fmt.Sprint(got) != fmt.Sprint(want) || !has(t, late, 0) {
+				if err := m.late.Disk.Log.GetLog(m.index, &got); (err == nil && fmt.Sprint(got) != fmt.Sprint(want)) || !has(t, late, 0) {
 					t.Errorf("the follower has stored %v, want %v", got, want)
 				}
 				m.awaitHandover(t, "the log")

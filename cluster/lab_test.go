@@ -506,7 +506,7 @@ func (l *lab) leaderOf(t testing.TB, ids ...string) string {
 	eventually(t, "a leader", func() bool {
 		for i, id := range ids {
 			now, _ := l.nodes[id].transport.Leader()
-			if i > 0 && now != leader || now == "" {
+			if (i > 0 && now != leader) || now == "" {
 				return false
 			}
 			leader = now

@@ -119,7 +119,7 @@ func (mem *memory) measureMemory() {
 	budget := int64(maxMemory*float64(mem.cfg.MemoryLimit)) - mem.cfg.MemoryUsed(false)
 	copies, isStuck := mem.store.SetCopyBudget(budget, isShort)
 	isCollectionDue := isShort && time.Since(mem.collectedAt) > forcedGCInterval
-	if copies == 0 && mem.hasGarbage || isCollectionDue {
+	if (copies == 0 && mem.hasGarbage) || isCollectionDue {
 		// Collect garbage, so that it does not reduce the next budget.
 		mem.cfg.MemoryUsed(true)
 		mem.collectedAt = time.Now()

@@ -74,5 +74,5 @@ func (ms *membership) isDead(m raft.Server) bool {
 	if after <= 0 || ms.isReachable(m.ID, after) {
 		return false
 	}
-	return m.Suffrage != raft.Voter || len(ms.voters()) > minVoters && ms.checkQuorumWithout(m, false) == nil
+	return m.Suffrage != raft.Voter || (len(ms.voters()) > minVoters && ms.checkQuorumWithout(m, false) == nil)
 }

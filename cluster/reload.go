@@ -37,7 +37,7 @@ func (mem *memory) mayReload() bool {
 		if s.ID == mem.cfg.NodeID {
 			continue
 		}
-		goesFirst := mem.rejectsData(s.Memory) && (leads || s.ID < mem.cfg.NodeID && s.State != raft.Leader.String())
+		goesFirst := mem.rejectsData(s.Memory) && (leads || (s.ID < mem.cfg.NodeID && s.State != raft.Leader.String()))
 		if s.Problem != "" || !s.Ready || goesFirst {
 			return false
 		}

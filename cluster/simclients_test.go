@@ -139,7 +139,7 @@ func (c *simClients) retryWrite(rng *rand.Rand, key int, op store.Op) bool {
 		out, err := c.writeOnce(rng, cmd)
 		// If only a bare majority is reachable and its clocks disagree, commands get the earliest time; see
 		// HEALTH.md.
-		if err != nil || out.Code == store.CodeRequestInFuture && c.wasClockBehind.Load() {
+		if err != nil || (out.Code == store.CodeRequestInFuture && c.wasClockBehind.Load()) {
 			<-time.After(time.Duration(50+rng.IntN(300)) * time.Millisecond)
 			continue
 		}

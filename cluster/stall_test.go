@@ -28,7 +28,7 @@ func wantStall(t *testing.T, n *Node, eachSecond func()) {
 		<-time.After(time.Second)
 		eachSecond()
 		age, isActive := time.Since(began), isAlarmActive(n, commitlog.AlarmWritesStalled)
-		if isActive && age < 9*time.Second || !isActive && age > 12*time.Second {
+		if (isActive && age < 9*time.Second) || (!isActive && age > 12*time.Second) {
 			t.Fatalf("got the problems %v after %v, want %s from ten seconds on", n.Problems(), age, commitlog.AlarmWritesStalled)
 		}
 	}

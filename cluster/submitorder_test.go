@@ -145,7 +145,7 @@ func (l *lab) lead(t *testing.T, id string, n *Node) {
 func TestSubmit_KeepsItsOrderAcrossLeaders(t *testing.T) {
 	const tries = 5
 	known := 0 // attempts in which both outcomes are known
-	for try := 0; try < tries || known == 0 && try < 20*tries; try++ {
+	for try := 0; try < tries || (known == 0 && try < 20*tries); try++ {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLab(t)
 			ids := []string{"n1", "n2", "n3"}

@@ -118,7 +118,7 @@ func TestGuardDeletions_CountsTheTuplesOfEachShape(t *testing.T) {
 		}
 		err := waiting[banned]
 		want := fmt.Sprintf("delete %d of the %d tuples of %s", test.unmarked+test.marked, test.stored, banned)
-		if (err != nil) != test.isRejected || err != nil && !strings.Contains(err.Error(), want) {
+		if (err != nil) != test.isRejected || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%+v: got %v", test, err)
 		}
 	}

@@ -119,7 +119,7 @@ func TestMatcher_BanExpiredOnlyByTheClusterClockIsABadRow(t *testing.T) {
 		m.addRow(postgres.Row{Object: "a", Subject: "short", Expires: in(time.Minute)})
 		m.addRow(postgres.Row{Object: "a", Subject: "long", Expires: in(2 * time.Hour)})
 		differences, bad := m.finish(testNow, keySet{})
-		if len(bad) != wantBad || len(differences) != 2-wantBad || wantBad > 0 && (bad[0].Subject != "short" || !bad[0].HoldsBackGrants) {
+		if len(bad) != wantBad || len(differences) != 2-wantBad || (wantBad > 0 && (bad[0].Subject != "short" || !bad[0].HoldsBackGrants)) {
 			t.Errorf("%s: got %v and the bad rows %v, want %d bad rows that hold back grants", shape, differences, bad, wantBad)
 		}
 	}

@@ -160,7 +160,7 @@ func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) er
 	marks := r.source.Marks[relation.Shape]
 	_, isStale := r.stale[relation.Shape]
 	keys := withRows(marks, relation, r.retried)
-	keys.IsAll = marks.IsAll || r.isWhole || r.isRetry && isStale
+	keys.IsAll = marks.IsAll || r.isWhole || (r.isRetry && isStale)
 	if !keys.IsAll && len(keys.Objects)+len(keys.Subjects) == 0 {
 		return nil
 	}

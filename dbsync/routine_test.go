@@ -237,7 +237,7 @@ func (f *forge) migrate(which int) {
 	flag := [...]*bool{&next.hasBanner, &next.hasWatchers, &next.membersExpire, &next.membersHaveMoved, &next.isRenamed}[which%5]
 	*flag = !*flag
 	f.t.Logf("migrating to %+v", next)
-	if old.hasWatchers && !next.hasWatchers || old.membersExpire && !next.membersExpire || !old.hasBanner && next.hasBanner {
+	if (old.hasWatchers && !next.hasWatchers) || (old.membersExpire && !next.membersExpire) || (!old.hasBanner && next.hasBanner) {
 		if err := f.writeSchema(next); !hasReason(err, client.ReasonSchemaBreaksSync) {
 			f.t.Fatalf("got %v for the final schema before the file, want a refusal", err)
 		}

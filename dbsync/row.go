@@ -43,8 +43,8 @@ func conditionOf(t *tuple.Tuple) condition {
 
 // implies reports whether c is at least as restrictive as the other condition.
 func (c condition) implies(other condition) bool {
-	keepsCaveat := other.caveat == "" || c.caveat == other.caveat && c.context == other.context
-	endsNoLater := other.expires == 0 || c.expires != 0 && c.expires <= other.expires
+	keepsCaveat := other.caveat == "" || (c.caveat == other.caveat && c.context == other.context)
+	endsNoLater := other.expires == 0 || (c.expires != 0 && c.expires <= other.expires)
 	return keepsCaveat && endsNoLater
 }
 

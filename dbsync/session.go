@@ -154,7 +154,7 @@ func (s *session) awaitWork(ctx context.Context) error {
 		}
 		// A waiting caller normally starts a round. But if the last round was undecided, another one is
 		// pointless until the stale relations are due for a retry.
-		if hasMarks || hasCaller && (!s.isUndecided || !now.Before(s.retryAt)) {
+		if hasMarks || (hasCaller && (!s.isUndecided || !now.Before(s.retryAt))) {
 			s.workedAt = now
 			return nil
 		}

@@ -151,7 +151,7 @@ func (x *expander) fill(p pending, follow bool) {
 		return
 	}
 	t.Object, t.Relation = x.w.object(a.object), pr.name
-	if x.seen[a] || x.isShallow && x.steps > 0 {
+	if x.seen[a] || (x.isShallow && x.steps > 0) {
 		t.Kind = TreeSeen
 		return
 	}

@@ -87,7 +87,7 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Query) (*Explanati
 func hasReasons(err error) bool {
 	var limit *LimitError
 	return errors.As(err, new(*CaveatError)) || errors.As(err, new(*NegativeCycleError)) ||
-		errors.As(err, &limit) && (limit.Limit == LimitDepth || limit.Limit == LimitNesting)
+		(errors.As(err, &limit) && (limit.Limit == LimitDepth || limit.Limit == LimitNesting))
 }
 
 // run builds the root step of e. It sets x.err if the outcomes of the steps contradict the decision in e.

@@ -233,7 +233,7 @@ func TestExplain_FewerReadsLeaveReasonsOut(t *testing.T) {
 			q.Limits.Reads = reads
 			a, err := w.runQuery(q)
 			e, got := w.graph.Explain(context.Background(), w.view(), q)
-			if fmt.Sprint(err) != fmt.Sprint(got) || err == nil && (e.Decision != a.Decision || e.Root.Outcome != outcomeOf(e)) {
+			if fmt.Sprint(err) != fmt.Sprint(got) || (err == nil && (e.Decision != a.Decision || e.Root.Outcome != outcomeOf(e))) {
 				t.Fatalf("%s in %d reads: Check returned %v, %v, but Explain returned %v, %v", text, reads, a, err, e, got)
 			}
 			if e.Root == nil {
@@ -261,7 +261,7 @@ func TestExplain_StopsAtTheDeadline(t *testing.T) {
 	for after := 1; after < 100; after++ {
 		ctx := harness.EndsAfter(after, context.DeadlineExceeded)
 		e, err := w.graph.Explain(ctx, w.view(), w.query("doc:a#view@user:eve"))
-		if (e.Root == nil) != (err != nil) || err != nil && !errors.Is(err, context.DeadlineExceeded) {
+		if (e.Root == nil) != (err != nil) || (err != nil && !errors.Is(err, context.DeadlineExceeded)) {
 			t.Fatalf("deadline after %d polls: got %v, %v, want either an explanation or DeadlineExceeded", after, e, err)
 		}
 	}

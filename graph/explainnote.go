@@ -59,7 +59,7 @@ func (x *explainer) absentNote(a atom, c *chooser) string {
 		sh := &w.g.shapes[i]
 		typ := w.g.types[sh.typ].name
 		switch {
-		case sh.form != plain && slices.Contains(c.shapes, i) || !w.shapeCanGrant(sh):
+		case (sh.form != plain && slices.Contains(c.shapes, i)) || !w.shapeCanGrant(sh):
 			// Nothing to report: the shape either has tuples or is irrelevant to the subjects.
 		case sh.form == wildcard:
 			names = append(names, typ+":"+tuple.Wildcard)
@@ -86,7 +86,7 @@ func (x *explainer) absentNote(a atom, c *chooser) string {
 func (x *explainer) unnamed(typ string, named []store.ObjectID) []string {
 	var names []string
 	for _, s := range x.subjects {
-		if s.Type != typ || s.Relation != "" && s.Relation != tuple.NonUserset {
+		if s.Type != typ || (s.Relation != "" && s.Relation != tuple.NonUserset) {
 			continue
 		}
 		isNamed := slices.ContainsFunc(named, func(n store.ObjectID) bool { return x.w.object(n) == s.Object() })

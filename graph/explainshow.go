@@ -327,7 +327,7 @@ func (x *explainer) outcome(b bounds) Outcome {
 	switch {
 	case !b.isKnown():
 		return OutcomeSkipped
-	case b.isUndecided() || b.low.truth == conditional && b.low.limit:
+	case b.isUndecided() || (b.low.truth == conditional && b.low.limit):
 		return OutcomeFailed
 	}
 	return [...]Outcome{denied: OutcomeDenied, conditional: OutcomeConditional, failed: OutcomeFailed, allowed: OutcomeAllowed}[b.low.truth]

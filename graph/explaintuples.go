@@ -101,7 +101,7 @@ func (x *explainer) eachUserset(a atom, shape int32, depth int, yield func(f edg
 func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, read tupleSetReader, yield func(f edge)) {
 	for _, h := range x.w.g.hopsOf(a.program, e) {
 		leads := h.target >= 0 && x.w.canGrant(h.target)
-		if !leads && !e.All || !x.canContinue() {
+		if (!leads && !e.All) || !x.canContinue() {
 			continue
 		}
 		set := read(tupleSetKey{a.object, h.shape}, h.target)

@@ -106,7 +106,7 @@ func (c *compiler) flatten(terms []int32, p int32, e schema.Expr, inUnion bool) 
 // a union, or if the compiler has reached an inlining limit.
 func (c *compiler) inline(terms []int32, p int32, e *schema.Ref, inUnion bool) ([]int32, error) {
 	q, err := c.relation(p, e.Name)
-	if err != nil || inUnion && c.inlined[q] == c.round {
+	if err != nil || (inUnion && c.inlined[q] == c.round) {
 		return terms, err
 	}
 	isStored := c.g.programs[q].source.Rewrite == nil

@@ -72,7 +72,7 @@ func (g *Graph) Grants(ctx context.Context, v store.View, q *Query, limit int) (
 func (x *explainer) grants(root atom, decision Decision, limit int) Grants {
 	out := Grants{Decision: decision, HasMore: true}
 	first := x.derive(x.definition(root), 0, decision.outcome())
-	if first == nil || decision == Allowed && !first.isCertain() {
+	if first == nil || (decision == Allowed && !first.isCertain()) {
 		return out
 	}
 	var list []*derivation

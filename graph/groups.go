@@ -121,7 +121,7 @@ func (w *walk) closureOf(p int32) *closure {
 
 // collect computes the closure of the family of p.
 func (w *walk) collect(p int32) (*closure, bool) {
-	if family := w.g.programs[p].family; family == nil || w.contextual != nil && slices.ContainsFunc(family, w.hasContextual) {
+	if family := w.g.programs[p].family; family == nil || (w.contextual != nil && slices.ContainsFunc(family, w.hasContextual)) {
 		return nil, false
 	}
 	c := w.newClosure(p)
@@ -223,7 +223,7 @@ func (w *walk) addSubjectParents(from int, p int32, s *ResolvedSubject) bool {
 	shapes := w.g.programs[p].shapes
 	for i := shapes.from; i < shapes.to; i++ {
 		sh := &w.g.shapes[i]
-		if s.Program != sh.program || sh.form != userset && s.Type != sh.typ {
+		if s.Program != sh.program || (sh.form != userset && s.Type != sh.typ) {
 			continue
 		}
 		if !w.addParents(from, p, sh, s.idForShape(sh)) {

@@ -28,7 +28,7 @@ func (g *Graph) withSwapHint(err error, objectID string, subjects ...tuple.Subje
 	}
 	s := subjects[0]
 	typ, isKnown := g.typeIndex[s.Type]
-	if !isKnown || s.IsWildcard() || s.Relation != "" && s.Relation != tuple.NonUserset {
+	if !isKnown || s.IsWildcard() || (s.Relation != "" && s.Relation != tuple.NonUserset) {
 		return err
 	}
 	if _, hasPermission := g.types[typ].relations[unknown.Value]; !hasPermission {

@@ -70,7 +70,7 @@ func (w *walk) inspectTuple(n store.ObjectID, sh *shape, subject store.ObjectID)
 		return inspectedTuple{}, false
 	}
 	f, ok, passed := w.view.FindCounted(n, sh.id, subject)
-	if passed > 0 && !w.skip(passed) || !ok {
+	if (passed > 0 && !w.skip(passed)) || !ok {
 		return inspectedTuple{}, false
 	}
 	return w.inspectStored(sh, &f), true
@@ -89,7 +89,7 @@ func (w *walk) inspectContextual(sh *shape, f *contextualTuple) inspectedTuple {
 // withVisibility records in s why the tuple is invisible, if it is, and returns s.
 func (w *walk) withVisibility(s inspectedTuple, visible bool) inspectedTuple {
 	isHidden := s.contextual != nil && s.contextual.isHidden
-	s.expired = isHidden || s.expires != 0 && w.now >= s.expires
+	s.expired = isHidden || (s.expires != 0 && w.now >= s.expires)
 	s.notAllowed = !visible && !s.expired
 	return s
 }

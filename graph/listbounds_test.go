@@ -178,13 +178,13 @@ func TestList_EndsInTheMiddleOfADecision(t *testing.T) {
 		ctx := harness.EndsAfter(left, context.Canceled)
 		_, err := w.graph.ListObjects(ctx, w.view(), &ObjectsQuery{Type: "doc",
 			Permission: "see", Subjects: q.Subjects, Context: q.Context, Now: noon}, yield)
-		if (err == nil) != (ctx.Left >= 0) || err != nil && !errors.Is(err, context.Canceled) {
+		if (err == nil) != (ctx.Left >= 0) || (err != nil && !errors.Is(err, context.Canceled)) {
 			t.Errorf("objects, cancelled after %d polls: got %v, want context.Canceled if and only if the list saw the cancellation", left, err)
 		}
 		ctx = harness.EndsAfter(left, context.Canceled)
 		_, err = w.graph.ListSubjects(ctx, w.view(), &SubjectsQuery{Object: q.Object,
 			Permission: "see", Type: "user", Context: q.Context, Now: noon}, yield)
-		if (err == nil) != (ctx.Left >= 0) || err != nil && !errors.Is(err, context.Canceled) {
+		if (err == nil) != (ctx.Left >= 0) || (err != nil && !errors.Is(err, context.Canceled)) {
 			t.Errorf("subjects, cancelled after %d polls: got %v, want context.Canceled if and only if the list saw the cancellation", left, err)
 		}
 	}

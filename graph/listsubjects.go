@@ -496,7 +496,7 @@ func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	// reached, because another tuple may revoke what that path grants.
 	isException := l.exceptions && l.common.decision != Denied && got.decision != Allowed
 	isCoveredByWildcard := c == negated && got.equal(l.common) && !isException
-	if !l.canContinue() || l.wildcardListed && isCoveredByWildcard {
+	if !l.canContinue() || (l.wildcardListed && isCoveredByWildcard) {
 		return
 	}
 	if l.held.isCollecting && (got.err != nil || got.decision != Allowed) {

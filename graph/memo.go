@@ -222,7 +222,7 @@ func (m *memo) complete(index int32, mark int) {
 	if e.value.truth == allowed {
 		m.low = noLow
 	}
-	if e.value.truth == allowed || e.value.truth == denied && m.low == noLow {
+	if e.value.truth == allowed || (e.value.truth == denied && m.low == noLow) {
 		// The branch that was cut off could not have changed this value.
 		m.truncated = false
 	}
@@ -249,7 +249,7 @@ func (m *memo) finalize(index int32, mark int) {
 	head, truncated := &m.entries[index], m.truncated
 	for _, i := range m.provisional[mark:] {
 		e := &m.entries[i]
-		truncated = truncated || e.state == provisional && e.low >= head.position && e.truncated
+		truncated = truncated || (e.state == provisional && e.low >= head.position && e.truncated)
 	}
 	waiting := m.provisional[:mark]
 	for _, i := range m.provisional[mark:] {

@@ -264,7 +264,7 @@ func (w *walk) runSearch(s *pacedSearch, credit int) {
 		switch {
 		case s.index == nil:
 			w.beginSearch(s)
-		case s.spent < s.nextChoice || !s.index.hasChoices || w.reusesMemo && !w.narrowing.isExplaining:
+		case s.spent < s.nextChoice || !s.index.hasChoices || (w.reusesMemo && !w.narrowing.isExplaining):
 			// Keep the current operands. A list's checks always take this branch: choosing operands relies on
 			// size estimates, which differ between cluster nodes.
 			s.advance(w)

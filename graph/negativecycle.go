@@ -166,7 +166,7 @@ func (s *solver) negate(w *walk, i int32, n store.ObjectID) value {
 			v = value{truth: t, cause: w.cycle.cause, missing: low.missing | top.missing, limit: low.limit || top.limit}
 		}
 		v = not(v)
-		if high && v.truth > out.truth || !high && v.truth < out.truth {
+		if (high && v.truth > out.truth) || (!high && v.truth < out.truth) {
 			out = v
 		}
 	}

@@ -238,7 +238,7 @@ func (e *objectEstimator) follow(w *walk, i int32, n store.ObjectID) {
 // addTupleSet adds the size of a tuple set to the estimate. It also queues the given program to be followed
 // on the tuples' subjects, unless the program is -1.
 func (e *objectEstimator) addTupleSet(w *walk, n store.ObjectID, sh *shape, program int32) {
-	if w.isAbsent(n, sh) || program >= 0 && !w.canGrant(program) {
+	if w.isAbsent(n, sh) || (program >= 0 && !w.canGrant(program)) {
 		return
 	}
 	w.chargeSearchRead()

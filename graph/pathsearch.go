@@ -399,7 +399,7 @@ func (s *pathSearch) offer(v *vertex, d *derivation) {
 // insert adds d to the sorted derivations of v, and reports whether it is new and among the best.
 func (s *pathSearch) insert(v *vertex, d *derivation) bool {
 	s.work += grantWork * len(d.paths)
-	if slices.ContainsFunc(v.best, d.implies) || v.isExpanded && s.buildsOn(d, v.part) {
+	if slices.ContainsFunc(v.best, d.implies) || (v.isExpanded && s.buildsOn(d, v.part)) {
 		return false
 	}
 	v.best = slices.DeleteFunc(v.best, func(other *derivation) bool { return other.implies(d) })

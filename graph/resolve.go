@@ -111,7 +111,7 @@ func (s *ResolvedSubject) isBefore(o *ResolvedSubject) bool {
 	if s.Type != o.Type {
 		return s.Type < o.Type
 	}
-	return s.Program < o.Program || s.Program == o.Program && s.ID < o.ID
+	return s.Program < o.Program || (s.Program == o.Program && s.ID < o.ID)
 }
 
 // maxInline is the number of subjects that a Resolved holds without an allocation.
@@ -152,7 +152,7 @@ func (r *Resolved) Subjects() []ResolvedSubject {
 
 // IsStored reports whether r refers only to stored data: it has no contextual tuples, no overrides and no
 // temporary IDs for unknown objects. Only then are its IDs comparable across queries.
-func (r *Resolved) IsStored() bool { return !r.isSpilled || r.locals.n == 0 && r.contextual == nil }
+func (r *Resolved) IsStored() bool { return !r.isSpilled || (r.locals.n == 0 && r.contextual == nil) }
 
 // local returns the local ID of o, and assigns one if o has none yet.
 func (r *Resolved) local(o tuple.Object) store.ObjectID {

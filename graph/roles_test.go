@@ -135,7 +135,7 @@ func (m *roleWorld) may(subject, permission, resource string) bool {
 
 func (m *roleWorld) isIn(subject, bound string) bool {
 	group, isGroup := strings.CutSuffix(strings.TrimPrefix(bound, "group:"), "#member")
-	return subject == bound || isGroup && slices.ContainsFunc(m.groups[group], func(member string) bool { return m.isIn(subject, member) })
+	return subject == bound || (isGroup && slices.ContainsFunc(m.groups[group], func(member string) bool { return m.isIn(subject, member) }))
 }
 
 func TestRoles_AgreeWithTheirMeaning(t *testing.T) {

@@ -278,7 +278,7 @@ func (b *filterBuilder) counts(d Decision, missing []string, isBan bool) bool {
 	if slices.ContainsFunc(missing, func(name string) bool { return !slices.Contains(b.missing, name) }) {
 		b.missing = predicate.SortedSet(slices.Concat(b.missing, missing))
 	}
-	return d == Allowed || d == Conditional && isBan
+	return d == Allowed || (d == Conditional && isBan)
 }
 
 // keep accounts for the memory of an ID, including its copies in predicates.

@@ -165,7 +165,7 @@ func (e *formulaExpander) tuples(shape, target int32, isNegated bool) *formula {
 		return constantFormula(isNegated)
 	}
 	l := literal{shape: shape, target: target, column: e.b.columnOf(shape), isNegated: isNegated}
-	e.hasBans = e.hasBans || l.isNegated && l.column == nil
+	e.hasBans = e.hasBans || (l.isNegated && l.column == nil)
 	return &formula{literal: l, needsOwn: !l.isNegated && l.column == nil, needsGrant: !l.isNegated}
 }
 

@@ -61,7 +61,7 @@ func (s *suspectFinder) suspects(f *formula) (found rowSource) {
 	for _, operand := range f.operands {
 		found.add(s.suspects(operand))
 	}
-	if f.op != opIntersection || len(found.literals) == 0 && !found.isWithin {
+	if f.op != opIntersection || (len(found.literals) == 0 && !found.isWithin) {
 		return found
 	}
 	// Only rows that can satisfy every operand matter, so any one operand's rows will do. For example, in

@@ -66,7 +66,7 @@ func (t *table) slot(program int32, object store.ObjectID) *slot {
 	// This is Fibonacci hashing: the multiplier is 2^64 divided by the golden ratio.
 	hash := (uint64(uint32(program))<<32 | uint64(object)) * 0x9e3779b97f4a7c15 >> 32
 	for i := hash & mask; ; i = (i + 1) & mask {
-		if s := &t.slots[i]; s.epoch != t.epoch || s.object == object && s.program == program {
+		if s := &t.slots[i]; s.epoch != t.epoch || (s.object == object && s.program == program) {
 			return s
 		}
 	}

@@ -169,7 +169,7 @@ func (w *walk) evalTupleCaveat(sh *shape, f *store.TupleVersion) (value, bool) {
 
 // evalContextual returns the value of a contextual tuple or an override, and whether it is visible.
 func (w *walk) evalContextual(sh *shape, f *contextualTuple) (value, bool) {
-	if f.isHidden || f.expires != 0 && !w.isUnexpired(f.expires) {
+	if f.isHidden || (f.expires != 0 && !w.isUnexpired(f.expires)) {
 		return value{}, false
 	}
 	if f.trait == nil {

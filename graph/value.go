@@ -73,7 +73,7 @@ func not(a value) value {
 // value also counts as higher if it adds a missing parameter or sets the limit flag.
 func (a value) risesTo(b value) bool {
 	if a.truth == conditional && b.truth == conditional {
-		return b.missing&^a.missing != 0 || b.limit && !a.limit
+		return b.missing&^a.missing != 0 || (b.limit && !a.limit)
 	}
 	return b.truth > a.truth
 }

@@ -158,7 +158,7 @@ func (c *change) authorizeExpiryChange(a *Account, expiresAt int64) error {
 	if expiresAt == a.ExpiresAt {
 		return nil
 	}
-	extends := expiresAt == 0 || a.ExpiresAt != 0 && expiresAt > a.ExpiresAt
+	extends := expiresAt == 0 || (a.ExpiresAt != 0 && expiresAt > a.ExpiresAt)
 	if extends {
 		return c.authorizeActAs(a.subject())
 	}

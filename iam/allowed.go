@@ -103,7 +103,7 @@ func (l *listing) candidates(ctx context.Context, q *AllowedQuery) iter.Seq2[Res
 	// When searching for a built-in kind, skip subtrees that cannot contain it. For example, a folder is
 	// never inside another folder or inside a registered resource.
 	canContainKind := func(r Resource) bool {
-		return !slices.Contains(builtInKinds, q.Kind) || r.Kind != q.Kind && slices.Contains(builtInKinds, r.Kind)
+		return !slices.Contains(builtInKinds, q.Kind) || (r.Kind != q.Kind && slices.Contains(builtInKinds, r.Kind))
 	}
 	return func(yield func(Resource, error) bool) {
 		roots, err := l.grantedRoots(ctx, q)

@@ -13,7 +13,7 @@ func allAllowed(t testing.TB, s *Service, call *Call, q AllowedQuery, size int64
 	var all []Resource
 	for p := (Page{Size: size}); ; {
 		page, next, err := s.AllowedResources(t.Context(), call, q, p)
-		if err != nil || next != "" && len(page) != int(size) || p.Token != "" && len(page) == 0 {
+		if err != nil || (next != "" && len(page) != int(size)) || (p.Token != "" && len(page) == 0) {
 			t.Fatalf("%+v: got the page %v and the error %v, want %d resources or a last page with some", q, page, err, size)
 		}
 		all = append(all, page...)

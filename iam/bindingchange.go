@@ -324,7 +324,7 @@ func (b *bindingsChange) role(id string) (*Role, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r == nil || r.OrganizationID != "" && r.OrganizationID != b.organization {
+	if r == nil || (r.OrganizationID != "" && r.OrganizationID != b.organization) {
 		return nil, &Error{Reason: apierr.ReferenceNotFound, Detail: apierr.ResourceRole, Field: "role_id", Value: id,
 			Message: fmt.Sprintf("there is no role %q in this organization", id), Fix: "\"pemba iam role list\" shows all roles"}
 	}

@@ -116,7 +116,7 @@ func TestSetBindings_AgainstUpdates(t *testing.T) {
 		}
 		removed := false
 		for _, d := range ops[0].Deltas {
-			removed = removed || d.Remove && d.Binding.Subject == late
+			removed = removed || (d.Remove && d.Binding.Subject == late)
 		}
 		if there := w.can(late, "viewer", w.folder); there == removed {
 			t.Fatalf("binding exists = %v, SetBindings reported its removal = %v; want exactly one of the two", there, removed)

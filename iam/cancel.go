@@ -36,7 +36,7 @@ func (s *Service) CancelOperation(ctx context.Context, call *Call, id string) (*
 func (c *change) cancel(id string) (*Operation, error) {
 	var op Operation
 	found, err := load(c.view, operationKey(id), &op)
-	if err != nil || !found || op.Personal && op.CreatedBy != c.caller.Subject.ID {
+	if err != nil || !found || (op.Personal && op.CreatedBy != c.caller.Subject.ID) {
 		return nil, orElse(err, noOperation(id))
 	}
 	if err := c.caller.requireNotRevokedOn(c.view, op.scope(c.view)); err != nil {

@@ -109,7 +109,7 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 
 // checkEventTime rejects times that the audit trail cannot encode. The zero time is valid.
 func checkEventTime(field string, t time.Time) error {
-	if t.IsZero() || t.Year() >= 1970 && t.Year() <= 2261 {
+	if t.IsZero() || (t.Year() >= 1970 && t.Year() <= 2261) {
 		return nil
 	}
 	return invalid(field, t.Format(time.RFC3339), "the time is out of range", "use a time between 1970 and 2261, or none")
@@ -217,7 +217,7 @@ func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
 // path matches the query and is visible to the caller. Otherwise it keeps the new path.
 func (r *eventReader) narrowToFolder(e *Event) (*Event, error) {
 	seesOld, err := r.canSeePath(e.Path)
-	if !seesOld || r.resource != (Resource{}) && !slices.Contains(e.Path, r.resource) {
+	if !seesOld || (r.resource != (Resource{}) && !slices.Contains(e.Path, r.resource)) {
 		e.Path = e.NewPath
 	}
 	e.NewPath = nil
@@ -229,7 +229,7 @@ func (r *eventReader) narrowToFolder(e *Event) (*Event, error) {
 func (r *eventReader) narrowToOrganization(e *Event) (*Event, error) {
 	for _, id := range e.Organizations {
 		organization := Resource{OrganizationKind, id}
-		if !slices.Contains(r.organizations, id) || r.resource != (Resource{}) && r.resource != organization {
+		if !slices.Contains(r.organizations, id) || (r.resource != (Resource{}) && r.resource != organization) {
 			continue
 		}
 		ok, err := r.canSee(organization)

@@ -286,7 +286,7 @@ func TestEvents_OfAnotherOrganizationAreHidden(t *testing.T) {
 	check := func(when string) {
 		t.Helper()
 		for _, e := range s.events(s.owner, Resource{}) {
-			if slices.Contains(e.Path, in) && e.Kind != "DeleteOrganization" || len(e.Deleted) > 0 || e.Name == "secret" {
+			if (slices.Contains(e.Path, in) && e.Kind != "DeleteOrganization") || len(e.Deleted) > 0 || e.Name == "secret" {
 				t.Errorf("%s, the operator sees %+v, want nothing from inside the organization", when, e)
 			}
 		}

@@ -333,7 +333,7 @@ func (c *change) completeClaims(accessToken, federationID string, p *Provider, m
 	err = c.s.issuersOf(p.OrganizationID).AddUserInfo(c.ctx, p.Issuer, claims, accessToken)
 	// An *IDTokenError means that the access token belongs to another user, which is never tolerated.
 	var rejected *IDTokenError
-	if err == nil || !required && !errors.As(err, &rejected) {
+	if err == nil || (!required && !errors.As(err, &rejected)) {
 		return nil
 	}
 	return asUnverifiedTokenError(err)

@@ -103,7 +103,7 @@ func TestExchange_CreatesUsersWhereTheFederationSaysSo(t *testing.T) {
 			t.Fatal(err)
 		}
 		who, err := w.whoIs(session.Token)
-		if err != nil || first != (Subject{}) && who != first {
+		if err != nil || (first != (Subject{}) && who != first) {
 			t.Fatal(who, err)
 		}
 		first = who

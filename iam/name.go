@@ -72,7 +72,7 @@ func (s *Service) ResolveName(ctx context.Context, call *Call, kind, name string
 		return "", err
 	}
 	_, isRole := c.Role(name)
-	if IsID(name) || kind == RoleKind && isRole {
+	if IsID(name) || (kind == RoleKind && isRole) {
 		return name, nil
 	}
 	search := &nameSearch{listing: l, name: name}

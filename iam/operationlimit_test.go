@@ -60,7 +60,7 @@ func TestOperations_TakeLimitedMemory(t *testing.T) {
 		if i%1_000 != 999 {
 			continue
 		}
-		if n, bytes := s.operationsSize(); bytes > limit+limit/16 || i > 2_000 && bytes < limit*3/4 {
+		if n, bytes := s.operationsSize(); bytes > limit+limit/16 || (i > 2_000 && bytes < limit*3/4) {
 			t.Errorf("after %d changes, %d operations take %d bytes; want close to the limit", i+1, n, bytes)
 		}
 		switch now := s.node.Store().Stats().Tuples; {

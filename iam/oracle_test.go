@@ -124,7 +124,7 @@ func (o *oracle) isIn(who, named Subject) bool {
 		return true
 	case named.Type == GroupSubject:
 		return o.members[named.ID][who]
-	case named.Type != System || who.Type != UserAccount && who.Type != FederatedUser:
+	case named.Type != System || (who.Type != UserAccount && who.Type != FederatedUser):
 		return false
 	}
 	of, id, _ := named.systemGroup()

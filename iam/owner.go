@@ -101,7 +101,7 @@ func (c *change) canOwn(who Subject, resource Resource) bool {
 	if err != nil || !belongs || suspendedOrExpiring {
 		return false
 	}
-	if f, err := c.federationOf(who); err != nil || f != nil && f.Deleting {
+	if f, err := c.federationOf(who); err != nil || (f != nil && f.Deleting) {
 		return false
 	}
 	for _, k := range []string{key, disabledKey(who.ID)} {

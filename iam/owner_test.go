@@ -74,7 +74,7 @@ func TestOwner_RacingRevocationsLeaveOne(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if a, b := reason(errs[0]), reason(errs[1]); !(a == "" && b == "LAST_OWNER" || b == "" && a == "LAST_OWNER") {
+		if a, b := reason(errs[0]), reason(errs[1]); !((a == "" && b == "LAST_OWNER") || (b == "" && a == "LAST_OWNER")) {
 			t.Fatalf("the two revocations returned %q and %q, want one success and one LAST_OWNER", a, b)
 		}
 		if errs[0] == nil {

@@ -364,7 +364,7 @@ func (l *randomWorld) verifyCheck() (allowed bool) {
 	if got.Allowed != (len(want) > 0) {
 		l.t.Fatalf("%v %s %v: allowed %v, bindings that should allow %v", who, name, r.Path, got.Allowed, want)
 	}
-	if got.Binding != nil && !slices.Contains(want, *got.Binding) || r.Explain && got.Allowed && got.Binding == nil {
+	if (got.Binding != nil && !slices.Contains(want, *got.Binding)) || (r.Explain && got.Allowed && got.Binding == nil) {
 		l.t.Fatalf("%v %s %v: by %v, should be one of %v", who, name, r.Path, got.Binding, want)
 	}
 	return got.Allowed
@@ -391,8 +391,8 @@ func (l *randomWorld) verifyExplanation() {
 	for _, g := range l.grantees {
 		should := false
 		for b := range l.bindings {
-			reached := b.Subject == g || b.Subject.Type == GroupSubject && l.members[b.Subject.ID][g]
-			should = should || reached && l.isAtOrBelow(on, b.Resource) && l.gives(b.RoleID, name)
+			reached := b.Subject == g || (b.Subject.Type == GroupSubject && l.members[b.Subject.ID][g])
+			should = should || (reached && l.isAtOrBelow(on, b.Resource) && l.gives(b.RoleID, name))
 		}
 		if slices.ContainsFunc(listed, func(n NamedSubject) bool { return n.Subject == g }) != should {
 			l.t.Fatalf("who has %s on %v: %v listed %v, should be %v", name, on, g, !should, should)
@@ -444,7 +444,7 @@ func (l *randomWorld) verifySuggestedRoles() {
 		l.t.Fatalf("%v %s %v: got %d suggested roles, want some: %v", who, name, on, len(why.SuggestedRoles), wantsRoles)
 	}
 	for i, s := range why.SuggestedRoles {
-		if !l.gives(s.Role.ID, name) || !l.isAtOrBelow(on, s.On) || i == 0 && len(l.permissionsOf(s.Role.ID)) != slices.Min(sizes) {
+		if !l.gives(s.Role.ID, name) || !l.isAtOrBelow(on, s.On) || (i == 0 && len(l.permissionsOf(s.Role.ID)) != slices.Min(sizes)) {
 			l.t.Fatalf("%v %s %v: got the role %s on %s at position %d, want one that allows it; the smallest has %d permissions",
 				who, name, on, s.Role.ID, s.On, i, slices.Min(sizes))
 		}

@@ -116,7 +116,7 @@ func (p *Provider) nameClaim() string { return cmp.Or(p.NameClaim, DefaultNameCl
 func (p *Provider) groupsClaim() string { return cmp.Or(p.GroupsClaim, "groups") }
 
 func (p *Provider) hasConsoleSettings() bool {
-	return p.ConsoleClientID != "" || p.ConsoleSecret != nil && *p.ConsoleSecret != ""
+	return p.ConsoleClientID != "" || (p.ConsoleSecret != nil && *p.ConsoleSecret != "")
 }
 
 // check validates the settings of a provider. Without an issuer, all other settings must be empty.

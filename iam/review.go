@@ -217,7 +217,7 @@ func (r *review) examineKey(ctx context.Context, noun, id string, path []NamedRe
 	}
 	now := r.view.Time
 	found, err := load(r.view, credentialKey(id), &key)
-	if err != nil || !found || key.ExpiresAt != 0 && key.ExpiresAt <= now {
+	if err != nil || !found || (key.ExpiresAt != 0 && key.ExpiresAt <= now) {
 		return err
 	}
 	usedAt, err := lastUse(r.view, id)

@@ -53,7 +53,7 @@ func (g ScopeGrant) normalized() (ScopeGrant, error) {
 		}
 	}
 	for _, name := range g.Tenants {
-		if !authz.ValidTenantPattern(name) || strings.HasSuffix(name, "*") || tenantname.Name(name).IsReserved() && name != Tenant {
+		if !authz.ValidTenantPattern(name) || strings.HasSuffix(name, "*") || (tenantname.Name(name).IsReserved() && name != Tenant) {
 			return g, invalid("tenants", name, "this is not the name of an ordinary tenant", "name each tenant, and _iam for AccessService")
 		}
 	}
@@ -87,7 +87,7 @@ func (g ScopeGrant) privileges() *authz.Privileges {
 // includes reports whether g allows everything that the other grant allows.
 func (g ScopeGrant) includes(other ScopeGrant) bool {
 	has, wants := g.privileges(), other.privileges()
-	return other.IsZero() || has.May(wants.Scopes) && !slices.ContainsFunc(wants.Tenants, func(name string) bool { return !has.MayUse(name) })
+	return other.IsZero() || (has.May(wants.Scopes) && !slices.ContainsFunc(wants.Tenants, func(name string) bool { return !has.MayUse(name) }))
 }
 
 // scopesOf returns the scopes of a subject. Only service accounts can have any.

@@ -61,7 +61,7 @@ func (g *Signature) isSignedWith(secret string) bool {
 		want := credential.SignV4(secret, day, g.Region, g.Service, text)
 		return hmac.Equal([]byte(want), []byte(g.Signature)) && strings.HasPrefix(text, "AWS4-HMAC-SHA256"+scope)
 	}
-	return signs(g.StringToSign) || g.Alternative != "" && signs(g.Alternative)
+	return signs(g.StringToSign) || (g.Alternative != "" && signs(g.Alternative))
 }
 
 // scope returns the signature's date as YYYYMMDD, and the timestamp and credential scope lines. Every string

@@ -26,7 +26,7 @@ func (s *testIAM) giveFor(d time.Duration, role string, who Subject, on Resource
 // must have none.
 func wantWarning(t *testing.T, op *Operation, part string) {
 	t.Helper()
-	if part == "" && len(op.Warnings) > 0 || part != "" && (len(op.Warnings) != 1 || !strings.Contains(op.Warnings[0], part)) {
+	if (part == "" && len(op.Warnings) > 0) || (part != "" && (len(op.Warnings) != 1 || !strings.Contains(op.Warnings[0], part))) {
 		t.Errorf("got the warnings %q, want %q", op.Warnings, part)
 	}
 }

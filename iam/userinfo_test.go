@@ -38,7 +38,7 @@ func TestExchange_EmailFromTheIDTokenOrUserInfo(t *testing.T) {
 			call.AccessToken = w.issuer.AccessToken(c.info)
 		}
 		_, err := w.Exchange(t.Context(), call, w.ID, w.idToken(c.token))
-		if e := (*IDTokenError)(nil); (err == nil) != c.accepted || err != nil && (!errors.As(err, &e) || !e.IsSigned) {
+		if e := (*IDTokenError)(nil); (err == nil) != c.accepted || (err != nil && (!errors.As(err, &e) || !e.IsSigned)) {
 			t.Errorf("%s: got %v, want accepted = %v, or else a signed IDTokenError", what, err, c.accepted)
 		}
 	}

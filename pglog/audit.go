@@ -121,7 +121,7 @@ func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	if !q.NewestFirst || q.From != "" {
 		err = r.read(ctx)
 	}
-	if err == nil && (q.NewestFirst && q.From == "" || !q.NewestFirst && r.page.End) {
+	if err == nil && ((q.NewestFirst && q.From == "") || (!q.NewestFirst && r.page.End)) {
 		r.page.End = false
 		err = n.trail.awaitAcknowledged(ctx, q.Tenant)
 		if err == nil {
@@ -289,7 +289,7 @@ func (l *Log) AuditedWrites(ctx context.Context, q audit.WritesQuery) (records [
 	}
 	next = q.Until
 	for _, row := range rows {
-		if row.after >= q.Until || row.isGap() && row.after > q.After {
+		if row.after >= q.Until || (row.isGap() && row.after > q.After) {
 			return records, min(row.after, q.Until), nil
 		}
 		for line := range bytes.Lines(row.lines) {

@@ -57,7 +57,7 @@ func (n *Node) evictFor(caller work.Owner, need int64) {
 		// A single tenant may be larger than the memory target. Keep it until another load needs the memory,
 		// or it would be reloaded for every request.
 		isTooLarge := need == 0 && !c.log.isKept && c.size > m.shared() && c.size > m.part(tenantPercent)
-		if isTooLarge || c.log.isKept && m.sum(forKept) <= m.part(keptPercent) {
+		if isTooLarge || (c.log.isKept && m.sum(forKept) <= m.part(keptPercent)) {
 			continue
 		}
 		n.counters.evictions.Add(1)

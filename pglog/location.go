@@ -51,7 +51,7 @@ func (l Location) Connector(log *slog.Logger) (*pgconnect.Connector, error) {
 // tenant.
 func CheckPattern(pattern string) error {
 	_, err := path.Match(pattern, "")
-	if err != nil || !strings.ContainsAny(pattern, "*?[") && !store.ValidTenant(pattern) {
+	if err != nil || (!strings.ContainsAny(pattern, "*?[") && !store.ValidTenant(pattern)) {
 		return fmt.Errorf("%q is neither the name of a tenant nor a pattern such as 'shop-*'", pattern)
 	}
 	return nil

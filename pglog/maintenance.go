@@ -189,7 +189,7 @@ func (l *Log) deleteExpired(ctx context.Context, h *head) error {
 			if err != nil {
 				return fmt.Errorf("delete expired tuples: %w", err)
 			}
-			hasMore = hasMore || out.Code == store.OK && len(keys) == maxExpiredTuples
+			hasMore = hasMore || (out.Code == store.OK && len(keys) == maxExpiredTuples)
 		}
 	}
 	return nil

@@ -193,7 +193,7 @@ func (r *replay) addNext(ctx context.Context, done, target uint64) (uint64, erro
 	case entries[0].revision == done:
 		entries = entries[1:]
 	}
-	for i := 0; i == 0 || i < len(entries) && done < target; i++ {
+	for i := 0; i == 0 || (i < len(entries) && done < target); i++ {
 		if len(entries) == 0 || entries[i].revision != done+1 {
 			return 0, errTrimmed
 		}

@@ -125,7 +125,7 @@ func (l *Log) advance(h *head, began int64) error {
 // reach brings the working copy to the state at h, loading the tenant if necessary.
 func (l *Log) reach(h *head) error {
 	c := &l.copy
-	if c.applied.id != 0 && (h.identity != c.base.identity || h.revision <= c.applied.revision && h.id != c.applied.id) {
+	if c.applied.id != 0 && (h.identity != c.base.identity || (h.revision <= c.applied.revision && h.id != c.applied.id)) {
 		return errLost
 	}
 	if h.exists() && h.revision < h.firstRevision {
@@ -138,7 +138,7 @@ func (l *Log) reach(h *head) error {
 		gap = math.MaxInt64
 	}
 	isOtherTenant := h.firstRevision != c.base.firstRevision || h.exists() != c.base.exists()
-	if isOtherTenant || !h.exists() && h.version != c.base.version {
+	if isOtherTenant || (!h.exists() && h.version != c.base.version) {
 		c.store = nil
 	}
 	c.base = *h

@@ -50,7 +50,7 @@ func (l *Log) changeTenant(ctx context.Context, c store.Command) (store.Outcome,
 	// write.
 	tracked.End(cmp.Or(err, out.Err()))
 	l.ledger.Settle(&claim, out)
-	if err != nil || out.Code != store.OK && logOf(c.Tenant) != l.tenant {
+	if err != nil || (out.Code != store.OK && logOf(c.Tenant) != l.tenant) {
 		return out, err
 	}
 	// Bring this node's copies of the tenant up to date, so that later requests see the change.

@@ -59,7 +59,7 @@ func (l *Log) renewTerm() error {
 			return err
 		}
 		revision, err := n.changeHead(&change)
-		if err == nil && revision > 0 || err != nil && !errors.Is(err, errLocked) {
+		if (err == nil && revision > 0) || (err != nil && !errors.Is(err, errLocked)) {
 			return err
 		}
 		if !wait.Sleep(ctx, retryDelay) {

@@ -232,8 +232,8 @@ func TestStandby_AlarmNamesALostOrUnconfiguredOne(t *testing.T) {
 		t.Helper()
 		harness.Eventually(t, fmt.Sprintf("the alarm is %q", text), func() bool {
 			alarms := n.Health().Alarms
-			return text == "" && len(alarms) == 0 ||
-				text != "" && len(alarms) == 1 && alarms[0].Cause == commitlog.AlarmNoSynchronousStandby && strings.Contains(alarms[0].Detail, text)
+			return (text == "" && len(alarms) == 0) ||
+				(text != "" && len(alarms) == 1 && alarms[0].Cause == commitlog.AlarmNoSynchronousStandby && strings.Contains(alarms[0].Detail, text))
 		})
 	}
 	want("")

@@ -155,7 +155,7 @@ func TestCache_ChangesNoDecision(t *testing.T) {
 	lacksHits := func(r *cachedReader) bool { return r.hitsAfterWrite < 30 }
 	var toggled []string
 	var pages []cachePage
-	for round := 0; round < 200 || round < 2000 && slices.ContainsFunc(readers, lacksHits); round++ {
+	for round := 0; round < 200 || (round < 2000 && slices.ContainsFunc(readers, lacksHits)); round++ {
 		oldToken, oldPages := token, pages
 		switch {
 		case round%100 == 50:

@@ -79,7 +79,7 @@ func TestCheck_FallsBackToTheCluster(t *testing.T) {
 				why = reason
 			}
 		}
-		if why != tc.want || why == "" && after.Local != before.Local+1 {
+		if why != tc.want || (why == "" && after.Local != before.Local+1) {
 			t.Errorf("%v: asked remotely because of %q, want %q", tc.query, why, tc.want)
 		}
 		remote, remoteErr := w.Decide(within(t), tc.query)

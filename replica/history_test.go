@@ -36,7 +36,7 @@ func TestHistory_LocalDecisionsMatchTheServer(t *testing.T) {
 	checked, repeated := 0, make([]int, len(replicas))
 	seen := map[client.Decision]int{}
 	isDone := func() bool { // the test continues until it has seen the rare decisions
-		return checked >= 2000 && writes.Load() >= 200 && len(seen) == 3 && slices.Min(repeated) >= checked/2 || checked >= 100_000
+		return (checked >= 2000 && writes.Load() >= 200 && len(seen) == 3 && slices.Min(repeated) >= checked/2) || checked >= 100_000
 	}
 	if text := os.Getenv("PEMBA_SIM"); text != "" {
 		d, err := time.ParseDuration(text)

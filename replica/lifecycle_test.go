@@ -74,7 +74,7 @@ func TestReplica_ReportsWhyItHasNoData(t *testing.T) {
 		defer r.Close()
 		err = r.Wait(within(t))
 		var told *client.Error
-		if err == nil || !strings.Contains(err.Error(), tc.want) && !(errors.As(err, &told) && string(told.Reason) == tc.want) {
+		if err == nil || (!strings.Contains(err.Error(), tc.want) && !(errors.As(err, &told) && string(told.Reason) == tc.want)) {
 			t.Errorf("%+v: %v, want %s", tc.config, err, tc.want)
 		}
 		if s := r.Status(); s.Ready || s.Err == nil {

@@ -37,7 +37,7 @@ func (r *Replica) ListObjectsPage(ctx context.Context, q client.ObjectQuery) (cl
 func (r *Replica) listObjects(ctx context.Context, q client.ObjectQuery, info *client.PageInfo) iter.Seq2[client.ListResult, error] {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	fromReplica := func() ([]client.ListResult, reason) {
-		d, consistency, why := r.routeList(q.Tenant, q.Consistency, q.Type, q.Permission, q.Cursor != "" || info != nil && q.Limit > 0)
+		d, consistency, why := r.routeList(q.Tenant, q.Consistency, q.Type, q.Permission, q.Cursor != "" || (info != nil && q.Limit > 0))
 		query, contextual, ok := queryOf(tuple.Object{}, q.Permission, q.Subject, q.Context, q.ContextualTuples)
 		if why != local || !ok || q.Limit < 0 {
 			return nil, cmp.Or(why, undecided)
@@ -87,7 +87,7 @@ func (r *Replica) ListSubjectsPage(ctx context.Context, q client.SubjectQuery) (
 func (r *Replica) listSubjects(ctx context.Context, q client.SubjectQuery, info *client.PageInfo) iter.Seq2[client.ListResult, error] {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
 	fromReplica := func() ([]client.ListResult, reason) {
-		d, consistency, why := r.routeList(q.Tenant, q.Consistency, q.Object.Type, q.Permission, q.Cursor != "" || info != nil && q.Limit > 0)
+		d, consistency, why := r.routeList(q.Tenant, q.Consistency, q.Object.Type, q.Permission, q.Cursor != "" || (info != nil && q.Limit > 0))
 		query, contextual, ok := queryOf(q.Object, q.Permission, tuple.Subject{}, q.Context, q.ContextualTuples)
 		if why != local || !ok || q.Limit < 0 {
 			return nil, cmp.Or(why, undecided)

@@ -194,7 +194,7 @@ func (c *CompiledCaveat) expressionDifference() string {
 	hasMapOf := func(names ...string) bool {
 		return slices.ContainsFunc(c.caveat.Params, func(p Param) bool { return p.Type.Name == "map" && slices.Contains(names, p.Type.scalar()) })
 	}
-	if hasMapOf("timestamp") || hasMapOf("int") && hasMapOf("uint") || hasMapOf("int", "uint") && hasMapOf("double", "any") {
+	if hasMapOf("timestamp") || (hasMapOf("int") && hasMapOf("uint")) || (hasMapOf("int", "uint") && hasMapOf("double", "any")) {
 		return "calls isSubtreeOf, in which SpiceDB distinguishes number types and UTC offsets, and pemba does not; declare its maps as map<any>"
 	}
 	return ""

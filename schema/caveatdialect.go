@@ -60,7 +60,7 @@ func checkCaveat(pacer *pace.Pacer, c *Caveat, budget *float64) (*dialect, *cel.
 	}
 	for _, d := range dialects {
 		env, ast, found := d.check(pacer, c, budget)
-		if len(found) == 0 || budget != nil && *budget < 0 {
+		if len(found) == 0 || (budget != nil && *budget < 0) {
 			return d, env, ast, found
 		}
 		// signedCEL is a fallback, so prefer the previous dialect's errors unless signedCEL produces fewer.

@@ -276,7 +276,7 @@ const maxParamName = 64
 
 // isParamName reports whether s is an identifier that CEL accepts as the name of a variable.
 func isParamName(s string) bool {
-	if s == "" || len(s) > maxParamName || '0' <= s[0] && s[0] <= '9' || slices.Contains(celWords, s) {
+	if s == "" || len(s) > maxParamName || ('0' <= s[0] && s[0] <= '9') || slices.Contains(celWords, s) {
 		return false
 	}
 	for i := range len(s) {

@@ -75,7 +75,7 @@ func TestChain_Errors(t *testing.T) {
 		{firm("", "", "permission __p = owner"), "beginning with a letter"},
 		{firm("", "", "relation _r: user"), "only a permission can be private"},
 	} {
-		if got := findings(c.source); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := findings(c.source); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%.400s\ngot %q, want %q", c.source, got, c.want)
 		}
 	}

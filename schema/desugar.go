@@ -88,7 +88,7 @@ func (n *renamer) unused(old string, isHelper bool) string {
 	words := strings.FieldsFunc(strings.ToLower(old), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
 	base := strings.Join(words, "_")
 	_, isFlag := useFlags[base]
-	if len(base) < minLen || base[0] < 'a' || isFlag || slices.Contains(keywords, base) || n.isTaken[base] && !isHelper {
+	if len(base) < minLen || base[0] < 'a' || isFlag || slices.Contains(keywords, base) || (n.isTaken[base] && !isHelper) {
 		base = "private_" + base
 	}
 	base = strings.TrimRight(base[:min(len(base), maxBase)], "_")

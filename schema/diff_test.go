@@ -155,7 +155,7 @@ func TestCompare_ClaimsHoldForAllValues(t *testing.T) {
 				continue
 			}
 			was, is := valueOf(old, at), valueOf(new, at)
-			if d == 0 && was != is || (same || d == wider) && rank(is) < rank(was) || (same || d == narrower) && rank(is) > rank(was) {
+			if (d == 0 && was != is) || ((same || d == wider) && rank(is) < rank(was)) || ((same || d == narrower) && rank(is) > rank(was)) {
 				t.Fatalf("seed %d: compare(%s, %s) = %v, %v; with %v they are %v and %v", seed, PrintExpr(old), PrintExpr(new), d, same, at, was, is)
 			}
 		}

@@ -114,7 +114,7 @@ func (x *arrowInliner) operandsOf(types []string, target string) (tails [][]stri
 			continue
 		}
 		own := unionOfPaths(r)
-		if own == nil || x.other.rels[typ][target] != nil || tails != nil && !slices.EqualFunc(own, tails, slices.Equal) {
+		if own == nil || x.other.rels[typ][target] != nil || (tails != nil && !slices.EqualFunc(own, tails, slices.Equal)) {
 			return nil
 		}
 		tails = own

@@ -137,7 +137,7 @@ func (f *forms) exclusion(base, minus int) int {
 // that the operands keep their values. It also reports whether both expressions allow and deny the same
 // subjects. Even then, conditional results and errors can differ.
 func (f *forms) compare(old, new int) (d direction, same bool) {
-	if old == new || f.isSubset(old, new, true) && f.isSubset(new, old, true) {
+	if old == new || (f.isSubset(old, new, true) && f.isSubset(new, old, true)) {
 		return 0, true
 	}
 	up, down := f.isSubset(old, new, false), f.isSubset(new, old, false)
@@ -184,7 +184,7 @@ func (f *forms) prove(a, b int, exact bool) bool {
 func (f *forms) rules(a, b int, exact bool) bool {
 	x, y := &f.nodes[a], &f.nodes[b]
 	switch {
-	case a == b || x.kind == formNil || x.kind == formIntersection && x.contains(b) || y.kind == formUnion && y.contains(a):
+	case a == b || x.kind == formNil || (x.kind == formIntersection && x.contains(b)) || (y.kind == formUnion && y.contains(a)):
 		return true
 	case x.kind == formUnion:
 		return !slices.ContainsFunc(x.children, func(k int) bool { return !f.prove(k, b, exact) })
@@ -219,7 +219,7 @@ func (f *forms) disjoint(a, b int, exact bool) bool {
 		return !slices.ContainsFunc(x.children, func(k int) bool { return !isDisjoint(k) })
 	case x.kind == formIntersection && slices.ContainsFunc(x.children, isDisjoint):
 		return true
-	case x.kind == formExclusion && (b == x.children[1] || !exact && f.prove(b, x.children[1], false) || isDisjoint(x.children[0])):
+	case x.kind == formExclusion && (b == x.children[1] || (!exact && f.prove(b, x.children[1], false)) || isDisjoint(x.children[0])):
 		return true
 	}
 	return !exact && y.kind == formUnion &&

@@ -63,7 +63,7 @@ func TestDiff_SentencesAreTrue(t *testing.T) {
 		oldSchema, old := parse(oldText)
 		newSchema, new := parse(newText)
 		for _, change := range diff(t, oldSchema, newSchema) {
-			if change.Kind == Widened && old&^new != 0 || change.Kind == Narrowed && new&^old != 0 {
+			if (change.Kind == Widened && old&^new != 0) || (change.Kind == Narrowed && new&^old != 0) {
 				t.Fatalf("seed %d: from %s to %s: got %v, which is false", seed, oldText, newText, change.Kind)
 			}
 			for sentence := range strings.SplitSeq(strings.TrimPrefix(change.Text, "doc#p: "), "; ") {

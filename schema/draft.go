@@ -73,7 +73,7 @@ func (p *parser) endDraftDeclaration(start Pos, added []Decl) {
 	if p.draft == nil {
 		return
 	}
-	p.resume(start, func() bool { return p.isDeclaration() || p.tok.newline && (p.is("use") || p.is("import")) })
+	p.resume(start, func() bool { return p.isDeclaration() || (p.tok.newline && (p.is("use") || p.is("import"))) })
 	s := Statement{Start: start, End: p.draft.end, Body: p.draft.body}
 	if len(added) > 0 {
 		s.Decl = added[0]
@@ -96,7 +96,7 @@ func (p *parser) endDraftMember(start Pos, m Member) {
 func (p *parser) lacksClosingBrace() bool { return p.draft != nil && p.isDeclaration() }
 
 func (p *parser) isDeclaration() bool {
-	return p.is("definition") || p.is("caveat") || p.is("partial") && p.flags["partial"]
+	return p.is("definition") || p.is("caveat") || (p.is("partial") && p.flags["partial"])
 }
 
 // resume recovers from a syntax error, if there is one. It clears the error and skips tokens until isNext

@@ -105,7 +105,7 @@ func DidYouMean(word string, candidates []string) string {
 		// Of two equally similar names, prefer the longer one: typing errors often
 		// drop letters.
 		d := editDistance(word, c)
-		if d < bestDistance || d == bestDistance && best != "" && len(c) > len(best) {
+		if d < bestDistance || (d == bestDistance && best != "" && len(c) > len(best)) {
 			best, bestDistance = c, d
 		}
 	}

@@ -29,7 +29,7 @@ func (p *parser) importFile() {
 	// The current token should be the opening quote, and the lexer has read nothing beyond it.
 	rest := p.lex.src[p.lex.offset:]
 	n := strings.IndexAny(rest, "\"'\n")
-	if !p.is(`"`) && !p.is("'") || n < 1 || rest[n:n+1] != p.tok.text {
+	if (!p.is(`"`) && !p.is("'")) || n < 1 || rest[n:n+1] != p.tok.text {
 		p.unexpected(`a path in quotes, for example import "users.zed"`)
 		return
 	}

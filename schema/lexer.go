@@ -213,7 +213,7 @@ func commonPrefix(a, b string) string {
 }
 
 func isWordByte(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '_'
+	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') || c == '_'
 }
 
 // caveatBody reads a caveat's CEL source from after its "{" up to the matching "}",
@@ -273,7 +273,7 @@ func celWordLen(s string) int {
 	for n < len(s) && isWordByte(s[n]) {
 		n++
 	}
-	if n == len(s) || s[n] != '"' && s[n] != '\'' {
+	if n == len(s) || (s[n] != '"' && s[n] != '\'') {
 		return n
 	}
 	switch strings.ToLower(s[:n]) {

@@ -23,7 +23,7 @@ func EstimateParseMemory(source string) int64 {
 	words := int64(0)
 	isInWord := false
 	for _, c := range []byte(source) {
-		isLetter := c == '_' || c >= 'A' && c <= 'Z' || c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '`'
+		isLetter := c == '_' || (c >= 'A' && c <= 'Z') || (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '`'
 		if isLetter && !isInWord {
 			words++
 		}

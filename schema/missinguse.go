@@ -43,7 +43,7 @@ func otherUsesHint(pacer *pace.Pacer, source, first string) string {
 			missing["self"] = false
 		}
 		for _, t := range m.Relation.Types {
-			if t.Expiration || t.Caveat == "expiration" && !hasExpirationCaveat {
+			if t.Expiration || (t.Caveat == "expiration" && !hasExpirationCaveat) {
 				missing["expiration"] = !p.flags["expiration"]
 			}
 		}

@@ -141,7 +141,7 @@ func (s *Schema) CheckFilter(f tuple.Filter) error {
 func (s *Schema) CheckFilterRelation(f tuple.Filter) error {
 	var err error
 	for _, d := range s.Definitions {
-		if f.Relation == "" || f.Type != "" && d.Name != f.Type {
+		if f.Relation == "" || (f.Type != "" && d.Name != f.Type) {
 			continue
 		}
 		r := d.Relation(f.Relation)

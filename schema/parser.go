@@ -192,7 +192,7 @@ func (p *parser) name(what string) (string, Pos) {
 
 // isName reports whether the current token is a word or a name in backquotes.
 func (p *parser) isName() bool {
-	return p.tok.kind == tokenWord || p.tok.kind == tokenQuoted && p.usesOpenFGA("a name in backquotes")
+	return p.tok.kind == tokenWord || (p.tok.kind == tokenQuoted && p.usesOpenFGA("a name in backquotes"))
 }
 
 // usesOpenFGA reports whether the schema has "use openfga", and fails the parse if it does not. The argument

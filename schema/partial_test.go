@@ -89,7 +89,7 @@ func TestValidate_BoundsHostilePartialsAndTypes(t *testing.T) {
 				t.Fatal(err)
 			}
 			warnings, err := Validate(s)
-			if errs, ok := errors.AsType[Errors](err); err != nil && (!ok || len(errs) > maxErrors) || len(warnings) > maxWarnings {
+			if errs, ok := errors.AsType[Errors](err); (err != nil && (!ok || len(errs) > maxErrors)) || len(warnings) > maxWarnings {
 				t.Errorf("%d warnings, %v", len(warnings), err)
 			}
 		})

@@ -46,7 +46,7 @@ func TestDependencies_OrderChanges(t *testing.T) {
 					c.Type = "group"
 				}
 				step := int(d.Step(c))
-				if i == 0 && step <= last || i > 0 && step != last {
+				if (i == 0 && step <= last) || (i > 0 && step != last) {
 					t.Errorf("%s: %s has step %d after %d", tt.permissions, text, step, last)
 				}
 				last, changes = step, append(changes, c)

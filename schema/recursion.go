@@ -81,7 +81,7 @@ func findExcludedThis(e Expr, negative bool) (pos Pos, found bool) {
 	}
 	_, isExclusion := e.(*Exclusion)
 	for i, c := range Children(e) {
-		pos, found = findExcludedThis(c, negative || isExclusion && i == 1)
+		pos, found = findExcludedThis(c, negative || (isExclusion && i == 1))
 		if found {
 			return pos, true
 		}

@@ -290,7 +290,7 @@ func isLanguageName(s string) bool {
 			return false
 		}
 		for i := range len(word) {
-			if !isWordByte(word[i]) || !dotted && 'A' <= word[i] && word[i] <= 'Z' {
+			if !isWordByte(word[i]) || (!dotted && 'A' <= word[i] && word[i] <= 'Z') {
 				return false
 			}
 		}

@@ -178,7 +178,7 @@ func TestOIDCConfig_Validate(t *testing.T) {
 		{OIDCConfig{Issuer: "login.example.com", Audience: "pemba"}, "keys", "expected an https URL"},
 	} {
 		err := c.config.validate(c.keys)
-		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+		if (c.want == "" && err != nil) || (c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))) {
 			t.Errorf("%+v: %v, want %q", c.config, err, c.want)
 		}
 	}

@@ -204,10 +204,10 @@ func intersectPrivileges(a, b *authz.Privileges) (both *authz.Privileges, ok boo
 		return a, true
 	}
 	both = &authz.Privileges{Scopes: a.Scopes & b.Scopes, MaxTenants: a.MaxTenants, Expires: a.Expires, Rate: lowerLimit(a.Rate, b.Rate)}
-	if a.MaxTenants == 0 || b.MaxTenants != 0 && b.MaxTenants < a.MaxTenants {
+	if a.MaxTenants == 0 || (b.MaxTenants != 0 && b.MaxTenants < a.MaxTenants) {
 		both.MaxTenants = b.MaxTenants
 	}
-	if a.Expires.IsZero() || !b.Expires.IsZero() && b.Expires.Before(a.Expires) {
+	if a.Expires.IsZero() || (!b.Expires.IsZero() && b.Expires.Before(a.Expires)) {
 		both.Expires = b.Expires
 	}
 	for _, pattern := range slices.Concat(a.Tenants, b.Tenants) {
@@ -217,7 +217,7 @@ func intersectPrivileges(a, b *authz.Privileges) (both *authz.Privileges, ok boo
 			both.Tenants = append(both.Tenants, pattern)
 		}
 	}
-	if both.Scopes == 0 || both.Tenants == nil && (a.Tenants != nil || b.Tenants != nil) {
+	if both.Scopes == 0 || (both.Tenants == nil && (a.Tenants != nil || b.Tenants != nil)) {
 		return a, false
 	}
 	return both, true
@@ -231,7 +231,7 @@ func includesPrivileges(a, b *authz.Privileges) bool {
 
 // lowerLimit returns the stricter of two limits. A nil limit is unlimited.
 func lowerLimit(a, b *authz.RateLimit) *authz.RateLimit {
-	if a == nil || b != nil && b.PerSecond() < a.PerSecond() {
+	if a == nil || (b != nil && b.PerSecond() < a.PerSecond()) {
 		return b
 	}
 	return a

@@ -134,7 +134,7 @@ func (c *ClusterConfig) validateAddresses() (host string, err error) {
 			return "", fmt.Errorf("--join %q: expected HOST:PORT, for example 127.0.0.1:50051", addr)
 		}
 	}
-	if ip := net.ParseIP(host); c.AdvertiseAddr == "" && (host == "" || ip != nil && ip.IsUnspecified()) {
+	if ip := net.ParseIP(host); c.AdvertiseAddr == "" && (host == "" || (ip != nil && ip.IsUnspecified())) {
 		return "", fmt.Errorf("--raft-addr %s: other nodes cannot reach this address; set --advertise-addr to one that they can reach", c.RaftAddr)
 	}
 	return host, nil
@@ -199,7 +199,7 @@ func (s *Server) configureCluster(c *cluster.Config, addr string) error {
 // host, such as 0.0.0.0, with the host from AdvertiseAddr.
 func (c *ClusterConfig) reachableAddr(clientAddr string) string {
 	host, port, err := net.SplitHostPort(clientAddr)
-	if ip := net.ParseIP(host); err != nil || host != "" && (ip == nil || !ip.IsUnspecified()) {
+	if ip := net.ParseIP(host); err != nil || (host != "" && (ip == nil || !ip.IsUnspecified())) {
 		return clientAddr
 	}
 	if advertised, _, err := net.SplitHostPort(c.AdvertiseAddr); err == nil {

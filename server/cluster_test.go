@@ -40,7 +40,7 @@ func TestClusterConfig_RejectsContradictions(t *testing.T) {
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", TLSCert: "cert"}, "must be used together"},
 	} {
 		err := c.config.validate(false)
-		if (err != nil) != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err != nil) != (c.want != "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%+v: %v, want %q", c.config, err, c.want)
 		}
 	}

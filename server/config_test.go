@@ -72,7 +72,7 @@ func TestConfig_RequiresAuthenticationUnlessDisabled(t *testing.T) {
 		{"127.0.0.1", Config{AllowUnauthenticated: true, KeysFile: "k"}, "use only one of them"},
 	} {
 		err := c.c.validateAccess(c.host)
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s %+v: %v", c.host, c.c, err)
 		}
 	}
@@ -108,7 +108,7 @@ func TestConfig_PlaintextNodePortDoesNotBypassAuthentication(t *testing.T) {
 			config := c.access.withDefaults()
 			config.Cluster, config.IAM = c.node, IAMConfig{MasterKeyFile: c.masterKey, MasterKey: c.keyText}
 			err := config.validate()
-			if (err != nil) != c.rejected || err != nil && !strings.Contains(err.Error(), "--allow-node-plaintext") {
+			if (err != nil) != c.rejected || (err != nil && !strings.Contains(err.Error(), "--allow-node-plaintext")) {
 				t.Errorf("got %v, want refused %v", err, c.rejected)
 			}
 		})

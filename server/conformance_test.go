@@ -307,7 +307,7 @@ func TestConformance_CredentialsScopesAndRates(t *testing.T) {
 	}
 	for _, m := range n.methods() {
 		expect := func(key, reason string, want bool) {
-			if text, failed := n.call(m, key, "absent"); n.takeRejection(m, reason) != want || want && !failed {
+			if text, failed := n.call(m, key, "absent"); n.takeRejection(m, reason) != want || (want && !failed) {
 				t.Errorf("%s with the key %q: got %q; want a recorded refusal %s: %v", m.Name, key, text, reason, want)
 			}
 		}

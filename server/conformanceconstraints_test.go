@@ -230,7 +230,7 @@ func TestConformance_RacingWritersBreakNoConstraint(t *testing.T) {
 		}
 		wg.Wait()
 		failed := slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-		if len(failed) != 1 || !strings.Contains(failed[0].Error(), "single") && !strings.Contains(failed[0].Error(), "constraint") {
+		if len(failed) != 1 || (!strings.Contains(failed[0].Error(), "single") && !strings.Contains(failed[0].Error(), "constraint")) {
 			t.Fatalf("%s: got the errors %v, want one refusal of a constraint", what, errors.Join(failed...))
 		}
 	}

@@ -112,7 +112,7 @@ func TestConformance_AnEdgeRespondsLikeANodeOrRefersToTheCluster(t *testing.T) {
 		got, failed := edge.normalizedResponse(m, "admin", tenant, request)
 		if !m.OnEdge {
 			// The trial API has errors of its own, and its handlers never fail.
-			if !failed || !strings.Contains(got, "askthecluster") && !strings.Contains(m.Name, "trial") {
+			if !failed || (!strings.Contains(got, "askthecluster") && !strings.Contains(m.Name, "trial")) {
 				t.Errorf("%s: got %s, want NOT_SERVED_BY_EDGE", name, got)
 			}
 			continue

@@ -308,7 +308,7 @@ func (n *workNode) measure(m guard.Method, input string, c cancellation, request
 	const minAttempts = 4
 	var cost workCost
 	deadline := time.Now().Add(time.Minute)
-	for attempt := 0; attempt < minAttempts || time.Now().Before(deadline) && !n.t.Failed(); attempt++ {
+	for attempt := 0; attempt < minAttempts || (time.Now().Before(deadline) && !n.t.Failed()); attempt++ {
 		r := request()
 		cost = n.costOf(m, r, c.at)
 		if cost.err != nil && r.isValid {

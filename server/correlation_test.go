@@ -61,7 +61,7 @@ func TestCorrelationID_IsWhereTheOriginalHasIt(t *testing.T) {
 			err := c.conn.Invoke(ctx, test.method, &emptypb.Empty{}, &emptypb.Empty{}, grpc.Header(&header), grpc.Trailer(&trailer))
 			ids := slices.Concat(header["x-request-id"], trailer["x-request-id"])
 			got := strings.Repeat("header", len(header["x-request-id"])) + strings.Repeat("trailer", len(trailer["x-request-id"]))
-			if got != want || want != "" && (ids[0] == sent) != (sent == "order-4711") {
+			if got != want || (want != "" && (ids[0] == sent) != (sent == "order-4711")) {
 				t.Errorf("%s with the ID %q: got %q in %q, want a valid ID in %q", test.method, sent, ids, got, want)
 			}
 			for _, detail := range status.Convert(err).Details() {
@@ -157,7 +157,7 @@ func TestCorrelationID_IsReturnedAndLogged(t *testing.T) {
 	var checks []string
 	for _, id := range []string{forged, "", strings.Repeat("x", 129), "tab\tinside", "\u202eevil"} {
 		checks = append(checks, postWithID(t, s, key, "/v1/permissions/check", fmt.Sprintf(check, "ann"), id)...)
-		if got := checks[len(checks)-1]; id == forged && got != id || id != forged && len(got) != 32 {
+		if got := checks[len(checks)-1]; (id == forged && got != id) || (id != forged && len(got) != 32) {
 			t.Errorf("the ID %q: got %q, want it only if it is valid, and otherwise a new one", id, got)
 		}
 	}

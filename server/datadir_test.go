@@ -29,7 +29,7 @@ func TestCheckDataDir_RejectsForeignFiles(t *testing.T) {
 			}
 		}
 		err := (&Config{DataDir: dir}).checkDataDir()
-		if (err != nil) != (c.want != "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err != nil) != (c.want != "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%q: %v, want %q", c.files, err, c.want)
 		}
 	}

@@ -118,7 +118,7 @@ func TestDecisionLog_CoversEveryAdapter(t *testing.T) {
 	decisions := map[any]float64{}
 	for line := range strings.Lines(string(text)) {
 		var fields map[string]any
-		if err := json.Unmarshal([]byte(line), &fields); err != nil || fields["caller"] != "app" || fields["trace_id"] != trace && len(got) != len(want)-1 {
+		if err := json.Unmarshal([]byte(line), &fields); err != nil || fields["caller"] != "app" || (fields["trace_id"] != trace && len(got) != len(want)-1) {
 			t.Errorf("%v: %s", err, line)
 		}
 		var words []string

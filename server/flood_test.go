@@ -399,7 +399,7 @@ func TestConformance_DenseRequestsCountAsMore(t *testing.T) {
 	} {
 		request := &pb.CheckRequest{Tenant: "shop", Object: query.GetObject(), Permission: "viewer", Subject: query.GetSubject(), ContextJson: context}
 		_, err := n.send(key, pb.PermissionService_Check_FullMethodName, request)
-		if (err != nil) != wantsRejection || err != nil && !strings.HasSuffix(infoOf(err).GetMetadata()["budget"], "_bytes") {
+		if (err != nil) != wantsRejection || (err != nil && !strings.HasSuffix(infoOf(err).GetMetadata()["budget"], "_bytes")) {
 			t.Errorf("a context that begins with %.10s: got %v, want OVERLOADED: %v", context, err, wantsRejection)
 		}
 	}

@@ -100,7 +100,7 @@ func TestIAMTokens_QueryTheIAMOnlyIfAnOperatorHasIncludedIt(t *testing.T) {
 			Permission:   "resource-manager.folders.get",
 			ResourcePath: []*iampb.Resource{{Kind: "resource-manager.folder", Id: n.account.GetFolderId()}},
 		})
-		if (err == nil) != want || want && response.GetDecision() != pb.Decision_DECISION_ALLOWED {
+		if (err == nil) != want || (want && response.GetDecision() != pb.Decision_DECISION_ALLOWED) {
 			t.Errorf("with the tenants %q: got %v and %v, want an answer: %v", tenants, response, err, want)
 		}
 		harness.Must(iampb.NewAdminServiceClient(n.conn).GetCaller(n.token, &iampb.GetCallerRequest{}))

@@ -33,10 +33,10 @@ func TestApply_CountsUpToALimit(t *testing.T) {
 			apply(t, s, rev, Command{Kind: KindWrite, Tenant: "default", Records: []RecordUpdate{{Key: "limit", Value: []byte("4")}}})
 		}
 		out := count(step.add)
-		if value, limit, err := out.ExceededCount(); (err == nil) != (out.Code == CodeCount) || err == nil && (value != 3 || limit != 4) {
+		if value, limit, err := out.ExceededCount(); (err == nil) != (out.Code == CodeCount) || (err == nil && (value != 3 || limit != 4)) {
 			t.Errorf("%v: got %d of %d and the error %v, want 3 of 4 for CodeCount and an error otherwise", out.Code, value, limit, err)
 		}
-		if out.Code != step.code || out.Code == CodeCount && (out.Index != 1 || out.Detail != "3 of 4") {
+		if out.Code != step.code || (out.Code == CodeCount && (out.Index != 1 || out.Detail != "3 of 4")) {
 			t.Fatalf("add %d: got %+v, want %v (and for CodeCount, index 1 and \"3 of 4\")", step.add, out, step.code)
 		}
 		want(step.code, step.used)

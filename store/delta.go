@@ -22,7 +22,7 @@ func (v View) DeltaAfter(rev uint64) (d Delta, ok bool) {
 // HasTuple reports whether the tuple with the given object, shape and subject has changed.
 func (d Delta) HasTuple(object ObjectID, shape ShapeID, subject ObjectID) bool {
 	ref := d.g.newest(object, shape, subject)
-	return ref > d.limit || ref != 0 && d.g.deleted(d.g.versions.at(ref)) > d.rev
+	return ref > d.limit || (ref != 0 && d.g.deleted(d.g.versions.at(ref)) > d.rev)
 }
 
 // HasObject reports whether any tuple with the given object and shape has changed.

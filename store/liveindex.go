@@ -133,7 +133,7 @@ func (g *generation) indexPosting(ref uint32, set *postings, dir direction, isOv
 		// An unmarked posting is live and never expires. If the previous posting in this segment is unmarked,
 		// the segment's entry is already "forever" and needs no update.
 		isKnown := last%segmentLen > 0 && !set.at(last-1).isMarked()
-		if isOverflow && !isKnown || !isOverflow && set.n%segmentLen == 0 {
+		if (isOverflow && !isKnown) || (!isOverflow && set.n%segmentLen == 0) {
 			g.indexSegment(set, dir, isOverflow, last/segmentLen)
 		}
 		return

@@ -9,8 +9,8 @@ import (
 // isIndexed reports whether a liveSearch can evaluate f. All valid precondition filters qualify; see
 // tuple.Filter.ValidatePrecondition.
 func isIndexed(f *tuple.Filter) bool {
-	hasValidObject := f.IDPrefix == "" && (f.Type != "" || f.ID == "" && f.SubjectID != "")
-	hasValidSubject := f.SubjectRelation != tuple.Wildcard && (f.SubjectType != "" || f.SubjectID == "" && f.SubjectRelation == "")
+	hasValidObject := f.IDPrefix == "" && (f.Type != "" || (f.ID == "" && f.SubjectID != ""))
+	hasValidSubject := f.SubjectRelation != tuple.Wildcard && (f.SubjectType != "" || (f.SubjectID == "" && f.SubjectRelation == ""))
 	return hasValidObject && hasValidSubject
 }
 

@@ -69,7 +69,7 @@ func crowdedWrite(r *rand.Rand, v View, now int64) Command {
 			add(OpDelete, t)
 		}
 	}
-	for i := 0; i < 5 || !isShrinking && i < 100; i++ {
+	for i := 0; i < 5 || (!isShrinking && i < 100); i++ {
 		add(OpTouch, crowdedTuple(r, now))
 	}
 	if r.IntN(3) == 0 {

@@ -59,7 +59,7 @@ func (m *model) expect(c Command, horizon uint64, now int64) Code {
 	for _, p := range c.Preconditions {
 		matches := false
 		for _, t := range m.now {
-			matches = matches || p.Filter.Matches(t) && live(t)
+			matches = matches || (p.Filter.Matches(t) && live(t))
 		}
 		switch {
 		case p.Kind == PreTuplesMatch && !matches, p.Kind == PreTuplesAbsent && matches:

@@ -47,7 +47,7 @@ func TestOwnerSize_SurvivesCompactionsAndRestores(t *testing.T) {
 		}
 		for name, s := range map[string]sizedStore{"compacted": compacted, "restored": restored} {
 			owner := work.Organization(owners[step%2])
-			if got, want := s.OwnerSize("default", owner), plain.OwnerSize("default", owner); got != want || step > 20 && want == 0 {
+			if got, want := s.OwnerSize("default", owner), plain.OwnerSize("default", owner); got != want || (step > 20 && want == 0) {
 				t.Fatalf("seed %d, step %d: the %s store has %d bytes of %s, want %d and more than 0", seed, step, name, got, owner, want)
 			}
 		}

@@ -218,7 +218,7 @@ type class struct {
 // class looks up the names in e.
 func (g *generation) class(e EmptyShape) class {
 	syms := g.syms
-	if e.SubjectRelation != "" && syms.Lookup(e.SubjectRelation) == 0 || !e.AnyCaveat && e.Caveat != "" && syms.Lookup(e.Caveat) == 0 {
+	if (e.SubjectRelation != "" && syms.Lookup(e.SubjectRelation) == 0) || (!e.AnyCaveat && e.Caveat != "" && syms.Lookup(e.Caveat) == 0) {
 		// No tuple uses an unknown name, so the class is empty. Return early, because the lookups below would
 		// mistake the symbol 0 for "no relation" or "no caveat".
 		return class{}

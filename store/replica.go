@@ -150,5 +150,5 @@ func (s *selection) hasRecord(tenant, key string) bool {
 		return true
 	}
 	return key == SchemaRecord || key == SingleRecord || key == PredecessorsRecord || describesSchema(key) ||
-		tenant == SystemTenant && strings.HasPrefix(key, termPrefix)
+		(tenant == SystemTenant && strings.HasPrefix(key, termPrefix))
 }

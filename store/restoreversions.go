@@ -288,7 +288,7 @@ func (t *tenantLoader) check(v *versionData, sh *Shape, d *decodedVersion) error
 	object, subject := t.kinds[v.object], t.kinds[v.subject]
 	isInFuture := v.created > t.st.revision || d.deleted > t.st.revision
 	hasBadDeletion := d.deleted != 0 && (d.deleted < v.created || d.deleted <= t.st.horizon)
-	hasBadCreation := v.created < t.created || v.created != 0 && v.created <= t.st.horizon
+	hasBadCreation := v.created < t.created || (v.created != 0 && v.created <= t.st.horizon)
 	switch {
 	case object.typ != sh.Type || subject.typ != sh.SubjectType || subject.wildcard != (sh.SubjectRelation == SymWildcard):
 		_, id := t.g.objectName(v.object)

@@ -252,7 +252,7 @@ func (v View) CheckConstraints(updates []Update, pause func() error) (index int,
 			return 0, OK, err
 		}
 		key := tuple.Key{Object: u.Tuple.Object, Relation: u.Tuple.Relation}
-		if hasRival && u.Op != OpReplace && !isDeleted[rival.Key()] || isWritten[key] || !FitsSingle(u.Tuple) {
+		if (hasRival && u.Op != OpReplace && !isDeleted[rival.Key()]) || isWritten[key] || !FitsSingle(u.Tuple) {
 			return i, CodeNotSingle, nil
 		}
 		isWritten[key] = true

@@ -102,7 +102,7 @@ func (s *Store) TenantsAfter(name string, limit int) []TenantInfo {
 	// end is the last name on the page after a truncation. Names that sort after it can be skipped.
 	end := ""
 	for ts := range s.state.Load().tenants.all() {
-		if ts.info.Name <= name || end != "" && ts.info.Name > end {
+		if ts.info.Name <= name || (end != "" && ts.info.Name > end) {
 			continue
 		}
 		page = append(page, ts.info)

@@ -107,7 +107,7 @@ func checkTimes(t *testing.T, where string, v View, horizon uint64, written map[
 				first = other
 			}
 		}
-		if got, ok := v.RevisionBefore(want.Add(time.Millisecond)); ok != (first > horizon) || ok && got != first-1 {
+		if got, ok := v.RevisionBefore(want.Add(time.Millisecond)); ok != (first > horizon) || (ok && got != first-1) {
 			t.Fatalf("%s: the revision before %v is %d, %v; want %d", where, want, got, ok, first-1)
 		}
 		if got, _ := v.ChangedAt(rev); rev > horizon && !got.Equal(want) {

@@ -17,7 +17,7 @@ func (s *Store) Verify() error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	st := s.state.Load()
-	if err := validSecret(st.secret); err != nil || st.clusterID == "" && st.secret != nil {
+	if err := validSecret(st.secret); err != nil || (st.clusterID == "" && st.secret != nil) {
 		return fmt.Errorf("verify: a secret of %d bytes in cluster %q", len(st.secret), st.clusterID)
 	}
 	if err := s.captureLocked().verifyIndexes(pace.Unpaced()); err != nil {
@@ -70,7 +70,7 @@ func (v *verifier) versions() error {
 		ver := v.g.versions.at(ref)
 		meta := v.g.meta(ver)
 		created, d := v.g.log.createdAt(ref), meta.deleted.Load()
-		if d != 0 && d < created || max(created, d) > v.st.revision {
+		if (d != 0 && d < created) || max(created, d) > v.st.revision {
 			return fmt.Errorf("tuple version %d lives from %d to %d", ref, created, d)
 		}
 		if block := int(ref / expiryBlock); d == 0 && meta.expires != 0 {

@@ -73,7 +73,7 @@ func (h *history) compareReplay(t *testing.T, m *model, start uint64, rs []Revis
 	for rev := start + 1; rev <= h.last; rev++ {
 		schema := !equalRecord(m.record(SchemaRecord, rev-1).value, m.record(SchemaRecord, rev).value)
 		if len(rs) > 0 && rs[0].Revision == rev {
-			if len(rs[0].Tuples) == 0 && !rs[0].Schema || rs[0].Schema != schema {
+			if (len(rs[0].Tuples) == 0 && !rs[0].Schema) || rs[0].Schema != schema {
 				t.Fatalf("from %d: revision %d: got %+v, want a nonempty change with Schema=%v", start, rev, rs[0], schema)
 			}
 			replay(t, now, rs[0])
@@ -128,7 +128,7 @@ func checkLimit(t *testing.T, rs []Revision, next, until uint64, limit int) {
 			t.Fatalf("%d changes before revision %d, limit %d", n, r.Revision, limit)
 		}
 		n += len(r.Tuples)
-		if last := i == len(rs)-1; last && next < r.Revision || n < limit && last && next != until {
+		if last := i == len(rs)-1; (last && next < r.Revision) || (n < limit && last && next != until) {
 			t.Fatalf("complete up to %d of %d after revision %d with %d changes, limit %d", next, until, r.Revision, n, limit)
 		}
 	}

@@ -56,7 +56,7 @@ const newestRevision = ^uint64(0)
 // newestAmongFew returns the reference of the newest live tuple that matches f, or 0 if there is none. ok
 // is false if the index cannot list these tuples, or if there are more than maxCount of them.
 func (g *generation) newestAmongFew(f *tuple.Filter, maxCount int) (newest uint32, ok bool) {
-	if !isIndexed(f) || f.ID == "" && f.SubjectID == "" {
+	if !isIndexed(f) || (f.ID == "" && f.SubjectID == "") {
 		return 0, false
 	}
 	for ref := range g.liveRefs(f, 0) {
@@ -91,7 +91,7 @@ func (g *generation) newestMatch(f *tuple.Filter, after, until uint32, rev uint6
 // matchesIDs reports whether the IDs of ver's object and subject match f.
 func (g *generation) matchesIDs(f *tuple.Filter, ver *storedVersion) bool {
 	_, object := g.objectName(ver.object)
-	if f.ID != "" && f.ID != object || !strings.HasPrefix(object, f.IDPrefix) {
+	if (f.ID != "" && f.ID != object) || !strings.HasPrefix(object, f.IDPrefix) {
 		return false
 	}
 	_, subject := g.objectName(ver.subject)

@@ -38,11 +38,11 @@ func ParseFilter(s string) (Filter, error) {
 	subject, f.SubjectRelation, hasSubjectRelation = strings.Cut(subject, "#")
 	f.SubjectType, f.SubjectID, hasSubjectID = strings.Cut(subject, ":")
 	switch {
-	case hasID && f.ID == "" || hasSubjectID && f.SubjectID == "":
+	case (hasID && f.ID == "") || (hasSubjectID && f.SubjectID == ""):
 		return Filter{}, &FieldError{"filter", s, "':' must be followed by an ID; to match every ID, omit the ':'"}
 	case hasID && f.Type == "":
 		return Filter{}, &FieldError{"filter", s, "':' must follow a type; " + filterHint}
-	case hasRelation && relation == "" || hasSubjectRelation && f.SubjectRelation == "":
+	case (hasRelation && relation == "") || (hasSubjectRelation && f.SubjectRelation == ""):
 		return Filter{}, &FieldError{"filter", s, "'#' must be followed by a relation; " + filterHint}
 	case hasSubject && f.SubjectType == "":
 		return Filter{}, &FieldError{"filter", s, "'@' must be followed by a type; " + filterHint}
@@ -66,7 +66,7 @@ func cutFilterSubject(s string) (object, subject string, found bool) {
 		// An "@" that follows the object's ":" may be part of its ID. Treat it as the start of the subject
 		// only if it is followed by "type:id", or by a type that does not look like a mail domain.
 		isInID := strings.Contains(head[:i], ":")
-		isSubject := ValidType(typ) && (hasID || isLetter(typ[0]) && !strings.ContainsAny(typ, ".-"))
+		isSubject := ValidType(typ) && (hasID || (isLetter(typ[0]) && !strings.ContainsAny(typ, ".-")))
 		if !isInID || isSubject {
 			return s[:i], s[i+1:], true
 		}
@@ -85,9 +85,9 @@ func cutFilterSubject(s string) (object, subject string, found bool) {
 // A prefix that ends in one of these separators counts as an object ID.
 func (f Filter) IsBroad() bool {
 	hasID := f.ID != "" || f.IDPrefix != ""
-	isObjectPartial := (f.Type != "") != hasID || f.Type == "" && f.Relation != ""
+	isObjectPartial := (f.Type != "") != hasID || (f.Type == "" && f.Relation != "")
 	isSubjectPartial := (f.SubjectType == "") != (f.SubjectID == "")
-	return isObjectPartial || isSubjectPartial || !hasID && f.SubjectID == "" || f.HasBroadPrefix()
+	return isObjectPartial || isSubjectPartial || (!hasID && f.SubjectID == "") || f.HasBroadPrefix()
 }
 
 // HasBroadPrefix reports whether f has an IDPrefix that does not end in "/", ":" or "|".
@@ -98,7 +98,7 @@ func (f Filter) HasBroadPrefix() bool {
 // LooksLikePattern reports whether an ID or the prefix in f ends in "*". Filters have no patterns, so if such a
 // filter matches nothing, it is probably a mistake. The wildcard subject does not count.
 func (f Filter) LooksLikePattern() bool {
-	return strings.HasSuffix(f.ID, "*") || strings.HasSuffix(f.IDPrefix, "*") || f.SubjectID != Wildcard && strings.HasSuffix(f.SubjectID, "*")
+	return strings.HasSuffix(f.ID, "*") || strings.HasSuffix(f.IDPrefix, "*") || (f.SubjectID != Wildcard && strings.HasSuffix(f.SubjectID, "*"))
 }
 
 // Validate returns a *[FieldError] unless the names and IDs in f are valid and at least one field is set.

@@ -39,7 +39,7 @@ func FuzzDecodeContext_AgreesWithTheLibrary(f *testing.F) {
 			}
 			isValid = depth <= maxContextDepth
 		}
-		if got, err := DecodeContext(data); isValid != (err == nil) || isValid && !reflect.DeepEqual(got, want) {
+		if got, err := DecodeContext(data); isValid != (err == nil) || (isValid && !reflect.DeepEqual(got, want)) {
 			t.Errorf("%q: %#v, %v; want %#v, valid: %v", data, got, err, want, isValid)
 		}
 	})

@@ -125,7 +125,7 @@ func (t *Tuple) parseTraits(s string) error {
 	// A well-formed expiration has already been removed, so the name "expiration" here indicates a malformed
 	// time. The exception is a caveat that happens to have that name, which is recognized by its JSON
 	// context.
-	if !ValidType(name) || name == "expiration" && hasCtx && !strings.HasPrefix(ctx, "{") {
+	if !ValidType(name) || (name == "expiration" && hasCtx && !strings.HasPrefix(ctx, "{")) {
 		return bad
 	}
 	t.Caveat = name

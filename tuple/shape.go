@@ -30,7 +30,7 @@ func ParseShape(text string) (Shape, error) {
 	var isUserset bool
 	s.SubjectType, s.SubjectRelation, isUserset = strings.Cut(subject, "#")
 	hasValidNames := ValidType(s.Type) && ValidName(s.Relation) && ValidType(s.SubjectType)
-	if !hasValidNames || isUserset && (s.IsWildcard || !ValidName(s.SubjectRelation)) {
+	if !hasValidNames || (isUserset && (s.IsWildcard || !ValidName(s.SubjectRelation))) {
 		return Shape{}, &FieldError{"shape", text, "expected a form such as doc#viewer@user, doc#viewer@user:* or doc#viewer@team#member"}
 	}
 	return s, nil

@@ -33,7 +33,7 @@ func TestTuple_UnmarshalJSONKeepsCaveatAndExpiryOrFails(t *testing.T) {
 		text := `{"object": {"type": "doc", "id": "a"}, "relation": "viewer", "subject": {"type": "user", "id": "ann", "relation": ""}, ` + fields + "}"
 		got := Tuple{Caveat: "stale"}
 		err := json.Unmarshal([]byte(text), &got)
-		if (err != nil) != (want == fails) || err == nil && got.String() != want {
+		if (err != nil) != (want == fails) || (err == nil && got.String() != want) {
 			t.Errorf("%s: got %s, %v; want %q", fields, got, err, want)
 		}
 		if err != nil {

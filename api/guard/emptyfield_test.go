@@ -64,7 +64,7 @@ func TestSelectors_MatchTheIntendedFields(t *testing.T) {
 	for _, f := range requestFields() {
 		unused = slices.DeleteFunc(unused, func(name protoreflect.Name) bool { return name == f.Name() })
 		switch {
-		case f.Kind() == protoreflect.StringKind && strings.HasSuffix(string(f.Name()), "tenant") || slices.Contains(filters, f.ContainingMessage().FullName()):
+		case (f.Kind() == protoreflect.StringKind && strings.HasSuffix(string(f.Name()), "tenant")) || slices.Contains(filters, f.ContainingMessage().FullName()):
 			if !isSelector(f) {
 				t.Errorf("%s may be empty, want it among the selectors", f.FullName())
 			}

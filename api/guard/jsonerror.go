@@ -125,7 +125,7 @@ type jsonErrorSite struct {
 // their key. If no member or element contains the error, there are no keys.
 func (f jsonErrorSite) child() (child jsonErrorSite, keys []string) {
 	isObject := f.value[0] == '{'
-	if f.offset <= 0 || !isObject && f.value[0] != '[' {
+	if f.offset <= 0 || (!isObject && f.value[0] != '[') {
 		return jsonErrorSite{}, nil
 	}
 	// Scan the text by hand, because a json.Decoder would copy the value several times at each level of a

@@ -149,7 +149,7 @@ func (o *Observation) end(out outcome, isBridge bool) {
 	defer o.mu.Unlock()
 	o.worked += worked
 	// The inner call knows more than the bridge, unless only the bridge has failed.
-	if !isBridge || o.outcome.ctx == nil || o.outcome.code == codes.OK && out.code != codes.OK {
+	if !isBridge || o.outcome.ctx == nil || (o.outcome.code == codes.OK && out.code != codes.OK) {
 		o.outcome = out
 	}
 	o.calls--

@@ -267,5 +267,5 @@ func (m *method) tenantOf(request any) string {
 // isQuery reports whether the method is a check, a read or a stream of checks. Such requests have their own
 // byte budget, so that imports and other writes cannot starve them.
 func (m *method) isQuery() bool {
-	return m.Kind == KindCheck || m.Kind == KindRead && !m.isUpload || m.Kind == KindLongStream && m.Scopes == authz.ScopeCheck
+	return m.Kind == KindCheck || (m.Kind == KindRead && !m.isUpload) || (m.Kind == KindLongStream && m.Scopes == authz.ScopeCheck)
 }

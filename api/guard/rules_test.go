@@ -353,7 +353,7 @@ func TestHTTP_AllowedOrigins(t *testing.T) {
 			}
 			got.Body.Close()
 			if allowed := got.Header.Get("Access-Control-Allow-Origin"); got.StatusCode != c.status || allowed != c.allowed ||
-				c.method == "OPTIONS" && (got.Header.Get("Access-Control-Allow-Headers") != "") != (c.allowed != "") {
+				(c.method == "OPTIONS" && (got.Header.Get("Access-Control-Allow-Headers") != "") != (c.allowed != "")) {
 				t.Errorf("%s from %q: got %d, %v, want %d and the allowed origin %q", c.method, c.origin, got.StatusCode, got.Header, c.status, c.allowed)
 			}
 		}

@@ -73,14 +73,14 @@ func TestSource_IsForwardedOnlyByTrustedProxies(t *testing.T) {
 				t.Fatal(reason)
 			}
 			// With TLS, the share belongs to the client's certificate.
-			if got := <-sources; got.address != want.address || s.tls == nil && got.network != want.network {
+			if got := <-sources; got.address != want.address || (s.tls == nil && got.network != want.network) {
 				t.Errorf("trusting %s: got the address and the share %v, want %v", trusted, got, want)
 			}
 			// The next request on the same connection has another source.
 			if reason := send(request{}); reason != "" {
 				t.Fatal(reason)
 			}
-			if got := <-sources; got.address != "127.0.0.1" || s.tls == nil && got.network != "127.0.0.1" {
+			if got := <-sources; got.address != "127.0.0.1" || (s.tls == nil && got.network != "127.0.0.1") {
 				t.Errorf("trusting %s, without the header: got %v, want the peer", trusted, got)
 			}
 		})

@@ -143,7 +143,7 @@ func (c *call) abort(err *authz.Error) { c.abortAfter(abortGrace, err) }
 func (c *call) abortAfter(grace time.Duration, err *authz.Error) {
 	// UNAVAILABLE promises the client that nothing was written. An upload or a deletion may already be partly
 	// applied, so report an unknown outcome instead.
-	mayHaveWritten := c.method.isUpload || c.method.IsStream && c.method.Kind == KindWrite
+	mayHaveWritten := c.method.isUpload || (c.method.IsStream && c.method.Kind == KindWrite)
 	if mayHaveWritten && err.Code() == apierr.CodeUnavailable {
 		err = &authz.Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown, because " + err.Message}
 	}
@@ -177,7 +177,7 @@ func SetResumeToken(ctx context.Context, token string) { callOf(ctx).resumeToken
 // UNAVAILABLE errors get the token. Other errors are returned unchanged.
 func (c *call) withResumeToken(err *authz.Error) *authz.Error {
 	token := c.resumeToken.Load()
-	if token == nil || err.Code() != apierr.CodeResourceExhausted && err.Code() != apierr.CodeUnavailable {
+	if token == nil || (err.Code() != apierr.CodeResourceExhausted && err.Code() != apierr.CodeUnavailable) {
 		return err
 	}
 	e := *err

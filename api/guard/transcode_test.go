@@ -105,7 +105,7 @@ func TestTranscode_RejectsMalformedRequests(t *testing.T) {
 				if err != nil || got.StatusCode != c.status || !strings.Contains(string(text), c.want) || strings.Contains(string(text), "secret") {
 					t.Errorf("%s %s %.20q: got %d %s, %v, want %d with %s", c.method, c.path, c.body, got.StatusCode, text, err, c.status, c.want)
 				}
-				if c.method != "HEAD" && !json.Valid(text) || got.Header.Get("Content-Type") != "application/json" || got.Header.Get("Date") == "" {
+				if (c.method != "HEAD" && !json.Valid(text)) || got.Header.Get("Content-Type") != "application/json" || got.Header.Get("Date") == "" {
 					t.Errorf("%s %s %.20q: got the headers %v and the body %s, want JSON and a date", c.method, c.path, c.body, got.Header, text)
 				}
 				if c.status != 200 {

@@ -127,7 +127,7 @@ func (t *unfinishedTable) evictFor(newcomer *call, b *budget) bool {
 		if c == newcomer {
 			c = c.unfinished.next
 		}
-		if c == newcomer || b != h.requests && b != h.slots && b != h.bytes {
+		if c == newcomer || (b != h.requests && b != h.slots && b != h.bytes) {
 			continue
 		}
 		whole, held := b.Held(h.owner)

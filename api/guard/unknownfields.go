@@ -163,7 +163,7 @@ func checkEnumValue(name string, field protoreflect.FieldDescriptor, isStrict bo
 // message of type d.
 func (s fieldSearch) checkUnknown(name string, d protoreflect.MessageDescriptor, isStrict bool) error {
 	fullName := d.FullName().Append(protoreflect.Name(name))
-	if slices.Contains(s.policy.Harmless, fullName) || s.accepted[fullName] && !isStrict {
+	if slices.Contains(s.policy.Harmless, fullName) || (s.accepted[fullName] && !isStrict) {
 		return nil
 	}
 	fix := hintForField(name, d)

@@ -172,5 +172,5 @@ func accessError(err error, c authz.Consistency) error {
 // field name also counts. It means that a revision cannot be read, and the token is what selects the
 // revision.
 func concernsToken(e *authz.Error) bool {
-	return strings.HasPrefix(e.Field, "consistency") || e.Code() == apierr.CodeOutOfRange && e.Field == ""
+	return strings.HasPrefix(e.Field, "consistency") || (e.Code() == apierr.CodeOutOfRange && e.Field == "")
 }

@@ -194,7 +194,7 @@ func TestEscalation_StrictModeLimitsGrantsToOwnPermissions(t *testing.T) {
 		"iam.serviceAccounts.user": true, "iam.editor": true, "compute.editor": false, "editor": false, "admin": false, "viewer": false,
 	} {
 		err := errorOf(w.bind(iamAdmin, w.folder(), plusBinding(role, "serviceAccount", id)))
-		if grants != (err == nil) || err != nil && codeOf(err) != "PermissionDenied" {
+		if grants != (err == nil) || (err != nil && codeOf(err) != "PermissionDenied") {
 			t.Errorf("%s: got %v, want allowed = %v", role, err, grants)
 		}
 		if err := errorOf(w.bind(admin, w.folder(), plusBinding(role, "serviceAccount", id))); err != nil {

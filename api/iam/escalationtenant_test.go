@@ -87,7 +87,7 @@ var tenantCalls = map[string]string{
 func namesTenant(m protoreflect.MessageDescriptor, within int) bool {
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
-		if f.Name() == "tenant" || f.Message() != nil && within > 0 && namesTenant(f.Message(), within-1) {
+		if f.Name() == "tenant" || (f.Message() != nil && within > 0 && namesTenant(f.Message(), within-1)) {
 			return true
 		}
 	}
@@ -102,7 +102,7 @@ func tenantMethods() map[string]protoreflect.MethodDescriptor {
 			service := file.Services().Get(i)
 			for k := range service.Methods().Len() {
 				m := service.Methods().Get(k)
-				if service.Name() != "EchoService" && (service.Name() == "TenantService" && m.Name() != "ListTenants" || namesTenant(m.Input(), 2)) {
+				if service.Name() != "EchoService" && ((service.Name() == "TenantService" && m.Name() != "ListTenants") || namesTenant(m.Input(), 2)) {
 					all[string(service.Name()+"/"+m.Name())] = m
 				}
 			}

@@ -54,7 +54,7 @@ func groupFilter(text string) (core.GroupFilter, error) {
 			if m[1] == "id" {
 				value = g.ID
 			}
-			return slices.Contains(values, value) || m[2] != "" && strings.Contains(value, values[0])
+			return slices.Contains(values, value) || (m[2] != "" && strings.Contains(value, values[0]))
 		})
 	}
 	return core.GroupFilter{Text: text, Matches: func(g *core.Group) bool {

@@ -46,7 +46,7 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 	kinds := declaredMethodKinds()
 	reads := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 		service, rpc, _ := strings.Cut(name[1:], "/")
-		isIAM := strings.HasPrefix(service, "yandex.") && !isBindingOnly(service) || service == "pemba.iam.v1.AdminService"
+		isIAM := (strings.HasPrefix(service, "yandex.") && !isBindingOnly(service)) || service == "pemba.iam.v1.AdminService"
 		// ListAuditEvents is left out, because it is expected to show the rejected calls.
 		return !isIAM || kinds[name] == guard.KindWrite || rpc == "ListAuditEvents"
 	})

@@ -32,7 +32,7 @@ func hasSecrets(m protoreflect.MessageDescriptor, enclosing ...protoreflect.Full
 	enclosing = append(enclosing, m.FullName())
 	for i := range m.Fields().Len() {
 		f := m.Fields().Get(i)
-		if isSecret(f) || f.Message() != nil && hasSecrets(f.Message(), enclosing...) {
+		if isSecret(f) || (f.Message() != nil && hasSecrets(f.Message(), enclosing...)) {
 			return true
 		}
 	}

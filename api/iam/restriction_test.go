@@ -60,7 +60,7 @@ func TestRestriction_WhoMayAssignRoles(t *testing.T) {
 		_, ctx := w.accountWith(t, strings.ReplaceAll(strings.ToLower(c.role), ".", "-")+"-"+c.on.GetKind()[strings.LastIndex(c.on.GetKind(), ".")+1:], c.roleGrant)
 		for _, on := range everything {
 			err := errorOf(w.bind(ctx, on, plusBinding("viewer", "userAccount", ann)))
-			if may := slices.Contains(c.may, on); may != (err == nil) || err != nil && codeOf(err) != "PermissionDenied" {
+			if may := slices.Contains(c.may, on); may != (err == nil) || (err != nil && codeOf(err) != "PermissionDenied") {
 				t.Errorf("%s of a %s on %s: got %v, want allowed = %v", c.role, c.on.GetKind(), on.GetKind(), err, may)
 			}
 		}

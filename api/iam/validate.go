@@ -184,7 +184,7 @@ func (f *fieldRules) checkMessage(path string, m protoreflect.Message) error {
 		return nil
 	}
 	if t, ok := m.Interface().(*timestamppb.Timestamp); ok {
-		if t.CheckValid() != nil || f.value != nil && !f.value.contains(t.GetSeconds()) {
+		if t.CheckValid() != nil || (f.value != nil && !f.value.contains(t.GetSeconds())) {
 			return invalid(path, "the time is out of range", "use a time between the years 1970 and 2105")
 		}
 		return nil

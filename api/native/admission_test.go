@@ -123,7 +123,7 @@ func TestAdmission_EveryStreamEndsWithItsKey(t *testing.T) {
 	for service, info := range s.GetServiceInfo() {
 		for _, m := range info.Methods {
 			name := "/" + service + "/" + m.Name
-			if !m.IsClientStream && !m.IsServerStream || name == healthpb.Health_Watch_FullMethodName {
+			if (!m.IsClientStream && !m.IsServerStream) || name == healthpb.Health_Watch_FullMethodName {
 				continue
 			}
 			stream, err := conn.NewStream(withKey(deadline(t), "Bearer "+name), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, name)

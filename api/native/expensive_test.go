@@ -57,7 +57,7 @@ func TestCheapOnly_RejectsExpensiveQueries(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, want := range []string{"", "EXPENSIVE_QUERY_SKIPPED", ""} {
-		if got := batch.GetResults()[i]; got.GetError().GetReason() != want || want == "" && got.GetDecision() != allowed {
+		if got := batch.GetResults()[i]; got.GetError().GetReason() != want || (want == "" && got.GetDecision() != allowed) {
 			t.Errorf("item %d: got %v, want the error reason %q", i, got, want)
 		}
 	}

@@ -347,7 +347,7 @@ func TestJSON_EveryMethodMatchesGRPC(t *testing.T) {
 			if want.Error == "" {
 				succeeded++
 			}
-			if got := m.asPlainJSON(t, url, "*/*"); got.Error != want.Error || len(got.Messages) > 1 || len(want.Messages) == 1 && !cmp.Equal(want, got) {
+			if got := m.asPlainJSON(t, url, "*/*"); got.Error != want.Error || len(got.Messages) > 1 || (len(want.Messages) == 1 && !cmp.Equal(want, got)) {
 				t.Errorf("%s, one document (-gRPC +got):\n%s", m.path, cmp.Diff(want, got))
 			}
 			for name, got := range map[string]outcome{

@@ -91,7 +91,7 @@ func (d *jsonDocument) add(message []byte) (added int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		d.isCut = d.isCut || f.nested != nil && f.nested.isCut
+		d.isCut = d.isCut || (f.nested != nil && f.nested.isCut)
 		added += n
 	}
 	return max(added, 0), nil

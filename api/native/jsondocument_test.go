@@ -42,7 +42,7 @@ func TestJSON_AListIsOneDocument(t *testing.T) {
 		for more := true; more; more = page.Cursor != "" {
 			request := fmt.Sprintf(`{"type": "doc", "permission": "view", %s, "limit": %d, "cursor": %q}`, anna, limit, page.Cursor)
 			getDocument(t, url, pembav1.PermissionService_ListObjects_FullMethodName, request, page)
-			if n := len(page.Objects); int64(n) != page.Count || page.Cursor != "" && n != limit || page.ConsistencyToken == "" {
+			if n := len(page.Objects); int64(n) != page.Count || (page.Cursor != "" && n != limit) || page.ConsistencyToken == "" {
 				t.Fatalf("limit %d: %d objects, count %d, cursor %q, token %q", limit, n, page.Count, page.Cursor, page.ConsistencyToken)
 			}
 			for _, o := range page.Objects {

@@ -82,7 +82,7 @@ func prefersLines(h http.Header) (lines bool) {
 func isEndless(path string, request []byte) bool {
 	var audit struct{ Follow bool }
 	return path == pembav1.TupleService_Watch_FullMethodName ||
-		path == pembav1.AuditService_ReadAuditTrail_FullMethodName && json.Unmarshal(request, &audit) == nil && audit.Follow
+		(path == pembav1.AuditService_ReadAuditTrail_FullMethodName && json.Unmarshal(request, &audit) == nil && audit.Follow)
 }
 
 const (

@@ -504,7 +504,7 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 	}
 	for ; err != nil; err = follow(watch) {
 		// The last message may still arrive just as the server gives up, so either token is correct.
-		if told := metadataOf(err)["consistency_token"]; reason(err) != "SLOW_READER" || told != token && told != before {
+		if told := metadataOf(err)["consistency_token"]; reason(err) != "SLOW_READER" || (told != token && told != before) {
 			t.Fatalf("cut off with %v at %s, last seen %s, want SLOW_READER at the last or the previous token", err, told, token)
 		}
 		watch, err = f.tuples.Watch(ctx, &pembav1.WatchRequest{StartToken: token})

@@ -98,7 +98,7 @@ func discoverAll(ctx context.Context, ips []string, port, name string, creds cre
 			found = append(found, infos[i])
 		}
 	}
-	if ipv4.responded && !ipv4.failed || ipv6.responded && !ipv6.failed {
+	if (ipv4.responded && !ipv4.failed) || (ipv6.responded && !ipv6.failed) {
 		return found, nil
 	}
 	return found, errors.Join(errs...)

@@ -162,9 +162,9 @@ func (w *world) addTuples(object int, relation string) {
 		kind, condition, _ := strings.Cut(allowed, " ")
 		userType, userRelation, _ := strings.Cut(kind, "#")
 		for _, user := range slices.Concat(worldUsers, []string{"user:*"}, w.objects[:object]) {
-			fits := strings.HasPrefix(user, userType+":") && user != "user:*" || user == kind
+			fits := (strings.HasPrefix(user, userType+":") && user != "user:*") || user == kind
 			user = strings.TrimSuffix(user+"#"+userRelation, "#")
-			if user == "user:*" && (hasConditionalUser || hasUser && condition != "") {
+			if user == "user:*" && (hasConditionalUser || (hasUser && condition != "")) {
 				continue
 			}
 			if fits && !seen[user] && w.IntN(5) < 2 {

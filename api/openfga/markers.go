@@ -187,5 +187,5 @@ func withWrittenKey(err error, r *fga.WriteRequest) error {
 // user without a type there.
 func isMalformedUser(user string) bool {
 	s, err := userOf(user)
-	return strings.ContainsAny(user, ":#") && (err != nil || !s.IsWildcard() && !tuple.ValidID(s.ID))
+	return strings.ContainsAny(user, ":#") && (err != nil || (!s.IsWildcard() && !tuple.ValidID(s.ID)))
 }

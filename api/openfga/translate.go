@@ -34,7 +34,7 @@ func splitUser(text string) (tuple.Subject, bool) {
 	object, relation, isUserset := strings.Cut(text, "#")
 	o := splitObject(object)
 	s := tuple.Subject{Type: o.Type, ID: o.ID, Relation: relation}
-	hasValidRelation := !isUserset || relation != "" && relation != tuple.NonUserset && !s.IsWildcard()
+	hasValidRelation := !isUserset || (relation != "" && relation != tuple.NonUserset && !s.IsWildcard())
 	return s, o.Type != "" && o.ID != "" && hasValidRelation
 }
 

@@ -126,7 +126,7 @@ func filterOf(key *fga.ReadRequestTupleKey) (tuple.Filter, *authz.Error) {
 	o := splitObject(key.GetObject())
 	// Require a colon. If there is none, splitObject returns the whole text as the type.
 	hasType := o.Type != "" && o.Type != key.GetObject()
-	if !hasType || o.ID == "" && key.GetUser() == "" {
+	if !hasType || (o.ID == "" && key.GetUser() == "") {
 		return tuple.Filter{}, invalid("tuple_key.object", key.GetObject(), "use type:id, or type: together with a user; omit tuple_key to read all tuples")
 	}
 	user, ok := splitUser(key.GetUser())

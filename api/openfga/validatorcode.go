@@ -46,8 +46,8 @@ func validatorError(ctx context.Context, request validatable, err error) error {
 		return err
 	}
 	code := codeOf(e)
-	isAboutContent := code >= malformed && code < internalError && code != canceled || code == unknownStore
-	if code == invalidPageSize || isAboutContent && request.Validate() != nil {
+	isAboutContent := (code >= malformed && code < internalError && code != canceled) || code == unknownStore
+	if code == invalidPageSize || (isAboutContent && request.Validate() != nil) {
 		return withCode(e, invalidArgument)
 	}
 	return err

@@ -119,7 +119,7 @@ func protoValue(v any) *structpb.Value {
 		// stays a string, and no longer equals the number.
 		f, err := v.Float64()
 		isInteger := !strings.ContainsAny(string(v), ".eE")
-		if err != nil || isInteger && math.Abs(f) > tuple.MaxExactInteger {
+		if err != nil || (isInteger && math.Abs(f) > tuple.MaxExactInteger) {
 			return structpb.NewStringValue(string(v))
 		}
 		return structpb.NewNumberValue(f)

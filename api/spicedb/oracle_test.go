@@ -120,7 +120,7 @@ func (w *world) compareTrace(s *v1.CheckDebugTrace, table oracle.Table) {
 	got, want := checkValues[v1.CheckPermissionResponse_Permissionship(s.GetResult())], table[oracle.Atom{
 		Object: objectOf(s.GetResource()), Relation: s.GetPermission(),
 	}].Value()
-	if got != want || got == oracle.Conditional && len(s.GetCaveatEvaluationInfo().GetPartialCaveatInfo().GetMissingRequiredContext()) == 0 {
+	if got != want || (got == oracle.Conditional && len(s.GetCaveatEvaluationInfo().GetPartialCaveatInfo().GetMissingRequiredContext()) == 0) {
 		w.t.Fatalf("got the step %v, want %v", s, want)
 	}
 	for _, below := range s.GetSubProblems().GetTraces() {

@@ -120,7 +120,7 @@ func (fs schemaFilters) validate() error {
 		hasPermission := f.GetOptionalPermissionNameFilter() != ""
 		hasCaveat := f.GetOptionalCaveatNameFilter() != ""
 		lacksDefinition := !hasDefinition && (hasRelation || hasPermission)
-		if hasDefinition && hasCaveat || hasRelation && hasPermission || lacksDefinition {
+		if (hasDefinition && hasCaveat) || (hasRelation && hasPermission) || lacksDefinition {
 			return invalid(elementPath("optional_filters", i), "the filter combines names that do not belong together",
 				"name a caveat, or a definition and at most a relation or a permission")
 		}

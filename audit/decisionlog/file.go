@@ -127,7 +127,7 @@ func (r *rotatingFile) Write(lines []byte) (written int, err error) {
 // isMoved reports whether another program has renamed or removed the open file.
 func (r *rotatingFile) isMoved(open fs.FileInfo) bool {
 	named, err := os.Stat(r.name)
-	return errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(open, named)
+	return errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(open, named))
 }
 
 // writeOrRotate writes as many lines as fit into the file. If no line fits, it rotates the file.

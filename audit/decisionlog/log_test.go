@@ -249,7 +249,7 @@ func TestOpen_RotatesWithinTheSize(t *testing.T) {
 			text = append(text, data...)
 		}
 		checks, _ := readAll(t, string(text))
-		if len(text) > MinSize || len(checks) < next && len(text) < MinSize/2 {
+		if len(text) > MinSize || (len(checks) < next && len(text) < MinSize/2) {
 			t.Errorf("%d of %d lines in %d bytes", len(checks), next, len(text))
 		}
 		for i, c := range checks {

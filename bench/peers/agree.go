@@ -152,7 +152,7 @@ func sortedList(ctx context.Context, s *system, op bench.Op, q bench.Query) ([]s
 func firstDifference(a, b []string) string {
 	for i := range max(len(a), len(b)) {
 		switch {
-		case i >= len(b) || i < len(a) && a[i] < b[i]:
+		case i >= len(b) || (i < len(a) && a[i] < b[i]):
 			return "the first has " + a[i]
 		case i >= len(a) || a[i] > b[i]:
 			return "the second has " + b[i]

@@ -70,7 +70,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.BatchSize < 0 || c.BatchSize > MaxBatchSize {
 		return c, fmt.Errorf("the batch size %d is not between 1 and %d", c.BatchSize, MaxBatchSize)
 	}
-	if c.Preconditions != nil && len(c.Preconditions) == 0 || c.IfAllowed != nil && len(c.IfAllowed) == 0 {
+	if (c.Preconditions != nil && len(c.Preconditions) == 0) || (c.IfAllowed != nil && len(c.IfAllowed) == 0) {
 		return c, errors.New("an empty list in Preconditions or IfAllowed would guard nothing; leave it nil to write without a condition")
 	}
 	if c.Schema != "" && c.isConditional() {

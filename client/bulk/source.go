@@ -104,7 +104,7 @@ func (s Source) batches(size int, splitDuplicates bool, needsNext func(Update) b
 				waiting = append(waiting, u)
 				continue
 			}
-			isFull := !b.fits(u) || len(b.updates) > 0 && len(b.updates)+len(waiting) >= size
+			isFull := !b.fits(u) || (len(b.updates) > 0 && len(b.updates)+len(waiting) >= size)
 			if isFull && !yield(b.take(), nil) {
 				return
 			}

@@ -78,7 +78,7 @@ func newSurvey(source Source, config Config) (*survey, error) {
 		if u.IsLast {
 			s.last[kindOf(u).String()] = true
 		}
-		fits := s.firstBatch.fits(u) || config.IgnoreBatchBytes && !s.firstBatch.keys[u.Tuple.Key()]
+		fits := s.firstBatch.fits(u) || (config.IgnoreBatchBytes && !s.firstBatch.keys[u.Tuple.Key()])
 		s.isAtomic = s.isAtomic && s.total <= config.BatchSize && fits
 		if s.isAtomic {
 			s.firstBatch.add(u, true)

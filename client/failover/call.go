@@ -129,7 +129,7 @@ func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) 
 func (c *Call) record(ctx context.Context, s *Server, err error) {
 	// Once ctx has ended, a timeout says nothing about the server.
 	ended := ctx.Err() != nil
-	if c.bestErr == nil || errorRank(err) >= errorRank(c.bestErr) && !(ended && isTimeoutOrCanceled(err)) {
+	if c.bestErr == nil || (errorRank(err) >= errorRank(c.bestErr) && !(ended && isTimeoutOrCanceled(err))) {
 		c.bestErr, c.bestErrServer = err, s
 	}
 	if lacksQuorum(Reason(err)) {
@@ -144,7 +144,7 @@ func (c *Call) record(ctx context.Context, s *Server, err error) {
 func (c *Call) wait(ctx context.Context) bool {
 	limited := !c.deadline.IsZero() && !c.policy.Endless
 	switch {
-	case ctx.Err() != nil || limited && time.Until(c.deadline) <= 0:
+	case ctx.Err() != nil || (limited && time.Until(c.deadline) <= 0):
 		return false
 	case c.Next() != nil:
 		// This round has a server left to try.

@@ -30,7 +30,7 @@ func TestIsReset_DistinguishesProxiesFromNodes(t *testing.T) {
 		{ofNode.Err(), false, ""},
 		{nil, false, ""},
 	} {
-		if IsReset(c.err) != c.isReset || IsTemporary(c.err) != c.isReset || c.isReset && !MayHaveApplied(c.err) {
+		if IsReset(c.err) != c.isReset || IsTemporary(c.err) != c.isReset || (c.isReset && !MayHaveApplied(c.err)) {
 			t.Errorf("%v: reset %v, temporary %v, may have applied %v", c.err, IsReset(c.err), IsTemporary(c.err), MayHaveApplied(c.err))
 		}
 		if fix := ProxyFix(c.err); !strings.Contains(fix, c.fix) || (fix == "") != (c.fix == "") {

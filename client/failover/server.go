@@ -66,7 +66,7 @@ func (s *Server) connect(ctx context.Context) bool {
 	for {
 		s.Conn.Connect()
 		state := s.Conn.GetState()
-		if state != connectivity.Idle && state != connectivity.Connecting || !s.Conn.WaitForStateChange(ctx, state) {
+		if (state != connectivity.Idle && state != connectivity.Connecting) || !s.Conn.WaitForStateChange(ctx, state) {
 			return state == connectivity.Ready
 		}
 	}

@@ -70,7 +70,7 @@ func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
 		}
 		s, received, err := st.attempt(ctx, c, s)
 		c.pool.RecordRead(ctx, s, received)
-		if err != nil && (st.MayHaveApplied || st.CannotResume && received) {
+		if err != nil && (st.MayHaveApplied || (st.CannotResume && received)) {
 			c.StopAfterFailure(ctx, s, err)
 			return s, err
 		}
@@ -167,7 +167,7 @@ func (st *Stream[R]) attempt(ctx context.Context, c *Call, s *Server) (_ *Server
 		}
 	}
 	// Open returns a stream only if it has sent the request on a connection.
-	st.MayHaveApplied = st.IsChange && (received || o.stream != nil && MayHaveApplied(err))
+	st.MayHaveApplied = st.IsChange && (received || (o.stream != nil && MayHaveApplied(err)))
 	//nolint:errorlint // the callback returns these errors unwrapped
 	switch {
 	case err == nil && c.policy.Endless:

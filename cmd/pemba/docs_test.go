@@ -259,7 +259,7 @@ func TestDocs_CommandsInTheTextExist(t *testing.T) {
 	command := regexp.MustCompile("`(?:bin/)?pemba((?: [a-z][a-z-]*)+)[` ]")
 	for _, page := range append(pages(t), "../../README.md") {
 		for _, m := range command.FindAllStringSubmatch(harness.ReadFile(t, page), -1) {
-			if cmd, rest, err := root.Find(strings.Fields(m[1])); err != nil || len(rest) > 0 && cmd.HasSubCommands() {
+			if cmd, rest, err := root.Find(strings.Fields(m[1])); err != nil || (len(rest) > 0 && cmd.HasSubCommands()) {
 				t.Errorf("%s: there is no command pemba%s", page, m[1])
 			}
 		}
@@ -280,7 +280,7 @@ func TestDocs_IndexHasEachPageOnce(t *testing.T) {
 func TestDocs_StaySmall(t *testing.T) {
 	const maxPages, maxWords, maxReadmeWords = 63, 78_000, 1050
 	handWritten := slices.DeleteFunc(pages(t), func(page string) bool {
-		return page == homePage || strings.Contains(page, "/reference/") && strings.Contains(harness.ReadFile(t, page), "generates this page")
+		return page == homePage || (strings.Contains(page, "/reference/") && strings.Contains(harness.ReadFile(t, page), "generates this page"))
 	})
 	if len(handWritten) > maxPages {
 		t.Errorf("got %d hand-written pages in docs, want at most %d", len(handWritten), maxPages)

@@ -32,7 +32,7 @@ func TestImport_RejectsAnExportThatIsTruncated(t *testing.T) {
 	for n := range len(all) - 1 {
 		harness.WriteFile(t, name, all[:n])
 		code, _, stderr := pemba("", "import", name, "--addr", addr)
-		if len(s.stored) > 0 || n > len(cli.ExportBegin) && code != cli.ExitError {
+		if len(s.stored) > 0 || (n > len(cli.ExportBegin) && code != cli.ExitError) {
 			t.Fatalf("cut to %q: status %d, %s, %v", all[:n], code, stderr, s.stored)
 		}
 	}
@@ -68,7 +68,7 @@ func TestImport_TakesAnEditedExportWithoutItsFirstLine(t *testing.T) {
 	} {
 		clear(s.stored)
 		code, _, stderr := pemba(c.text, "import", "-", "--addr", addr)
-		if (code == cli.ExitOK) != (c.stored > 0) || len(s.stored) != c.stored || code != cli.ExitOK && !strings.Contains(stderr, "if you edited it, delete line ") {
+		if (code == cli.ExitOK) != (c.stored > 0) || len(s.stored) != c.stored || (code != cli.ExitOK && !strings.Contains(stderr, "if you edited it, delete line ")) {
 			t.Errorf("%s: status %d, %s, %v", c.name, code, stderr, s.stored)
 		}
 	}

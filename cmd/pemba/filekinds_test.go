@@ -88,7 +88,7 @@ func TestFiles_EveryCommandReadsEveryKind(t *testing.T) {
 			f.expect(t, f.hasSchema, "", "schema diff schema.zed "+name)
 			status, _, stderr := pemba(f.text, "schema", "format", name)
 			canBeFormatted := slices.Contains([]string{"schema.zed", "policy.yaml", "converted.yaml", "seed.yaml"}, f.name)
-			if (status == 0) != canBeFormatted || status != 0 && !strings.Contains(stderr, "only schemas and validation files") {
+			if (status == 0) != canBeFormatted || (status != 0 && !strings.Contains(stderr, "only schemas and validation files")) {
 				t.Errorf("%s: schema format %s: got status %d and %q", f.name, name, status, stderr)
 			}
 		}
@@ -154,7 +154,7 @@ func TestFiles_ANodeLoadsEveryKindThatHasASchema(t *testing.T) {
 	useSampleFiles(t)
 	for _, f := range sampleFiles {
 		node, err := openSampleNode(t, f.name)
-		if (err == nil) != f.hasSchema || err != nil && !strings.Contains(err.Error(), "the file has no schema") {
+		if (err == nil) != f.hasSchema || (err != nil && !strings.Contains(err.Error(), "the file has no schema")) {
 			t.Fatalf("%s: got %v, want success: %t", f.name, err, f.hasSchema)
 		}
 		if err != nil {

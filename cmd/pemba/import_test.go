@@ -273,7 +273,7 @@ func TestImport_ChecksTheTenantIfTheFinalResponseIsLost(t *testing.T) {
 		s := newImporter()
 		s.breakAt, s.written, s.forgets, s.recreated = 4, true, true, recreated
 		status, out, stderr := pemba("", "import", name, "--batch-size", "2", "--addr", serveImporter(t, s))
-		if recreated && (status != cli.ExitError || !strings.Contains(stderr, "another tenant")) || !recreated && (status != cli.ExitOK || out != "t7\n") {
+		if (recreated && (status != cli.ExitError || !strings.Contains(stderr, "another tenant"))) || (!recreated && (status != cli.ExitOK || out != "t7\n")) {
 			t.Errorf("recreated %v: status %d, %s%s", recreated, status, out, stderr)
 		}
 		if diff := cmp.Diff(want, s.stored); !recreated && diff != "" {

@@ -135,7 +135,7 @@ func retryContext(ctx context.Context, step func() error) error {
 	for {
 		err := step()
 		var e *authz.Error
-		if ctx.Err() != nil || !errors.As(err, &e) || e.Code() != apierr.CodeUnavailable && e.Code() != apierr.CodeUnknownOutcome {
+		if ctx.Err() != nil || !errors.As(err, &e) || (e.Code() != apierr.CodeUnavailable && e.Code() != apierr.CodeUnknownOutcome) {
 			return err
 		}
 		<-time.After(20 * time.Millisecond)

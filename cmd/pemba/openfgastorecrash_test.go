@@ -128,7 +128,7 @@ func TestOpenFGAStore_ChangesSurviveKills(t *testing.T) {
 
 	index := map[string]int{}
 	for i, change := range seen {
-		if index[change] != 0 || change[0] == '-' && index["+"+change[1:]] == 0 {
+		if index[change] != 0 || (change[0] == '-' && index["+"+change[1:]] == 0) {
 			t.Errorf("%s is repeated or too early", change)
 		}
 		index[change] = i + 1

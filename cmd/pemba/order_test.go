@@ -55,7 +55,7 @@ func TestOracle_ChangesInStepsFailClosed(t *testing.T) {
 		}
 		validated += w.judge(func() (output string) {
 			typ := w.schema.Definitions[c.rand.IntN(len(w.schema.Definitions))].Name
-			for output == "" || strings.HasSuffix(strings.Split(output, "\nundo with")[0], "there may be more") && !strings.Contains(output, "warning") {
+			for output == "" || (strings.HasSuffix(strings.Split(output, "\nundo with")[0], "there may be more") && !strings.Contains(output, "warning")) {
 				output = w.run("", "tuple", "delete", "--filter", typ, "--allow-broad-filter", "--limit", batch)
 			}
 			return output

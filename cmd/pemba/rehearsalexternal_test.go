@@ -227,7 +227,7 @@ func (r *rehearsal) wantEqual(oldStore, store string, first ...bool) {
 		if i >= len(first) {
 			n = r.random.IntN(len(tuples))
 		}
-		if old, got := r.isAllowed(r.old, oldStore, n), r.isAllowed(r.pemba, store, n); old != got || i < len(first) && got != first[i] {
+		if old, got := r.isAllowed(r.old, oldStore, n), r.isAllowed(r.pemba, store, n); old != got || (i < len(first) && got != first[i]) {
 			r.t.Fatalf("%s: check %d: got %t from the old server and %t from pemba, want equal answers that begin with %v", store, n, old, got, first)
 		}
 	}

@@ -54,7 +54,7 @@ definition doc {
 		a, err := there.Check(harness.Context(t), "old", view)
 		var e *authz.Error
 		// The node may also reject the request because it has no contact with the leader.
-		if !errors.As(err, &e) || e.Reason != "TENANT_RESTORING" && e.Reason != "NODE_STALE" {
+		if !errors.As(err, &e) || (e.Reason != "TENANT_RESTORING" && e.Reason != "NODE_STALE") {
 			t.Errorf("the lagging node: %v, %v", a.Decision, err)
 		}
 	}

@@ -69,7 +69,7 @@ func TestStrict_EveryVariableRejectsAnEmptyValue(t *testing.T) {
 				t.Errorf("%s ignores an empty $%s", cmd.CommandPath(), name)
 			}
 			// Some commands fail earlier, because a required flag is missing.
-			rejected[name] = rejected[name] || err != nil && strings.Contains(err.Error(), "$"+name+" is set but empty")
+			rejected[name] = rejected[name] || (err != nil && strings.Contains(err.Error(), "$"+name+" is set but empty"))
 		})
 	}
 	for name, ok := range rejected {

@@ -126,7 +126,7 @@ func TestTerminal_AddsColorToTheSameWordsAndFitsTables(t *testing.T) {
 		for _, columns := range []int{30, 60} {
 			got := colorSequence.ReplaceAllString(pembaOnTerminal(t, columns, "", strings.Fields(command)...), "")
 			for line := range strings.SplitSeq(got, "\n") {
-				if got == "" || len(line) > columns && len(strings.Fields(line)) > 1 {
+				if got == "" || (len(line) > columns && len(strings.Fields(line)) > 1) {
 					t.Errorf("pemba %s: the line %q is empty or wider than %d columns", command, line, columns)
 				}
 			}

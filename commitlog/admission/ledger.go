@@ -207,7 +207,7 @@ func memoryFull(what string) error {
 
 // measure estimates the memory use after all commands in flight have been applied.
 func (l *Ledger) measure() Memory {
-	if !l.isMeasured || l.memory.Capacity > 0 && l.unmeasured-l.allInFlight > l.memory.Capacity/measuresPerCapacity {
+	if !l.isMeasured || (l.memory.Capacity > 0 && l.unmeasured-l.allInFlight > l.memory.Capacity/measuresPerCapacity) {
 		l.memory = l.Measure()
 		l.isMeasured = true
 		l.unmeasured = l.allInFlight

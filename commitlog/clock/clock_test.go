@@ -86,7 +86,7 @@ func (v *voters) wantProblem(voter int, isOutvoted bool, text string) {
 	v.t.Helper()
 	c := v.clocks[voter]
 	_, err := c.Verified(v.t.Context())
-	if errors.Is(err, ErrWrong) != isOutvoted || !strings.Contains(c.Problem(), text) || text == "" && c.Problem() != "" {
+	if errors.Is(err, ErrWrong) != isOutvoted || !strings.Contains(c.Problem(), text) || (text == "" && c.Problem() != "") {
 		v.t.Errorf("voter %d: got %v and the problem %q, want outvoted %v and %q", voter, err, c.Problem(), isOutvoted, text)
 	}
 }

@@ -127,7 +127,7 @@ func (c *connection) commit(ctx context.Context, statements string) ([][]string,
 	defer cancel()
 	c.isUnconfirmed = false
 	rows, err := c.transact(limited, "on", statements)
-	if ctx.Err() == nil && (c.isUnconfirmed || err != nil && limited.Err() != nil) {
+	if ctx.Err() == nil && (c.isUnconfirmed || (err != nil && limited.Err() != nil)) {
 		err = errors.New("the database has not confirmed a commit; it may have lost its synchronous standby, or may no longer be the primary")
 	}
 	if ctx.Err() == nil && err != nil {

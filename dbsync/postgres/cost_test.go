@@ -74,7 +74,7 @@ func TestSnapshot_VerifiesAFailingRelationAgainOnlyAfterAChange(t *testing.T) {
 			return !postgres.RetryNow(f.DB).Equal(before), err
 		}
 		for i := range 6 {
-			if isVerified, err := retry(); err == nil || isVerified && i > 2 {
+			if isVerified, err := retry(); err == nil || (isVerified && i > 2) {
 				t.Errorf("%s, attempt %d: got the error %v and a verification: %v; want an error, and at most three verifications", name, i, err, isVerified)
 			}
 		}

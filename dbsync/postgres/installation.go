@@ -85,7 +85,7 @@ func (db *DB) Load(ctx context.Context) (Installation, error) {
 	rows, err := db.work.queryWithin(ctx, db.watchdog.base, fmt.Sprintf(`SELECT %[1]s, %[2]s, destination, registration IS NOT NULL, compared,
 		current_setting('default_transaction_isolation') FROM %[3]s, %[4]s WHERE NOT EXISTS (SELECT FROM %[5]s.marks LIMIT 0)`,
 		storedDefinition(db.name), db.currentVersion(), db.row("state"), db.row("lease"), db.schema))
-	if db.IsConnected(ctx) && (isSetupError(err) || err == nil && len(rows) == 0) {
+	if db.IsConnected(ctx) && (isSetupError(err) || (err == nil && len(rows) == 0)) {
 		return Installation{}, db.notInstalled()
 	}
 	if err != nil {

@@ -146,7 +146,7 @@ type restrictedColumn struct{ name, cast string }
 // keepsText reports whether c's cast leaves the text form of the column's values unchanged.
 func (c restrictedColumn) keepsText(column keyType) bool {
 	isToInteger := slices.Contains([]string{"smallint", "integer", "bigint"}, c.cast)
-	return c.cast == "" || c.cast == string(textKey) || c.cast == string(column) || isToInteger && column == integerKey
+	return c.cast == "" || c.cast == string(textKey) || c.cast == string(column) || (isToInteger && column == integerKey)
 }
 
 // keyConditions matches a condition such as (m.id)::text = unknownKey, with the operands in either order. The

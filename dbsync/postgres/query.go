@@ -91,7 +91,7 @@ func newQuery(relation syncfile.Relation, fields []pgconn.FieldDescription) (que
 		q.types[field.Name] = field.DataTypeOID
 	}
 	switch {
-	case !q.has("object") || !q.has("subject") && !relation.Shape.IsWildcard:
+	case !q.has("object") || (!q.has("subject") && !relation.Shape.IsWildcard):
 		return query{}, setupErrorf("the query needs the columns object and subject; name them with AS")
 	case len(relation.Shapes) > 1 && !q.has("relation"):
 		return query{}, setupErrorf("the query serves several relations, so it needs the column relation; name it with AS")

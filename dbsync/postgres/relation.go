@@ -95,7 +95,7 @@ func (db *DB) verifyRelations(ctx context.Context, mayWait bool) error {
 		switch {
 		case err == nil:
 			r.layout, r.err, r.symptoms = l, nil, ""
-		case !db.IsConnected(ctx) || waits && isTransient(err):
+		case !db.IsConnected(ctx) || (waits && isTransient(err)):
 			return err
 		default:
 			db.fail(r, err)

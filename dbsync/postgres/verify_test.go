@@ -177,7 +177,7 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 			got = "warning: " + strings.Join(found.Warnings, "\n")
 		}
 		kind, part, _ := strings.Cut(c.want, ": ")
-		if !strings.HasPrefix(got, kind) || !strings.Contains(got, part) || c.want == "" && got != "" {
+		if !strings.HasPrefix(got, kind) || !strings.Contains(got, part) || (c.want == "" && got != "") {
 			t.Errorf("%s with {%s}:\ngot  %s\nwant %s", c.query, c.tables, got, c.want)
 		}
 	}

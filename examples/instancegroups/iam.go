@@ -131,7 +131,7 @@ func registrationError(err error) error {
 		return err
 	}
 	info := infoOf(e.Cause)
-	if e.Reason == client.ReasonCallerNotRegistrar || e.Code == codes.Unauthenticated && info.GetMetadata()["field"] != "user_iam_token" {
+	if e.Reason == client.ReasonCallerNotRegistrar || (e.Code == codes.Unauthenticated && info.GetMetadata()["field"] != "user_iam_token") {
 		return notSetUp(err)
 	}
 	return err

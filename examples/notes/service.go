@@ -116,7 +116,7 @@ func (s *service) write(w http.ResponseWriter, r *http.Request, change client.Wr
 		http.Error(w, "log in first", http.StatusUnauthorized)
 		return false
 	}
-	if user := r.PathValue("user"); !tuple.ValidID(notebook.ID) || user != "" && !tuple.ValidID(user) {
+	if user := r.PathValue("user"); !tuple.ValidID(notebook.ID) || (user != "" && !tuple.ValidID(user)) {
 		http.Error(w, "this ID is not valid", http.StatusBadRequest)
 		return false
 	}

@@ -39,7 +39,7 @@ func TestService_SharedNotebook(t *testing.T) {
 		r, w := httptest.NewRequest(step.method, step.path, nil), httptest.NewRecorder()
 		r.Header.Set("X-User", step.user)
 		service.ServeHTTP(w, r)
-		if w.Code != step.status || w.Code == http.StatusOK && w.Body.String() != step.body {
+		if w.Code != step.status || (w.Code == http.StatusOK && w.Body.String() != step.body) {
 			t.Errorf("%s %s as %q: %d %s, want %d %s", step.method, step.path, step.user, w.Code, w.Body, step.status, step.body)
 		}
 	}

@@ -41,7 +41,7 @@ type Result struct {
 
 // Fails reports whether the constraint is invalid or unproved, which prevents the schema from being written.
 func (r Result) Fails() bool {
-	return r.Change != Removed && (r.ErrorText != "" || !r.IsRelation && !r.Verdict.IsProved() || len(r.Unlisted) > 0)
+	return r.Change != Removed && (r.ErrorText != "" || (!r.IsRelation && !r.Verdict.IsProved()) || len(r.Unlisted) > 0)
 }
 
 // Outcome describes the result in a few words, such as "enforced" or "proved". It omits the text of the

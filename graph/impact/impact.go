@@ -253,7 +253,7 @@ func (c *comparison) run(permissions []Permission) {
 
 // isLate reports whether the comparison has used two thirds of its time limit or read limit.
 func (c *comparison) isLate() bool {
-	return c.Reads > 0 && c.reads > c.Reads/3*2 || c.Time > 0 && time.Since(c.start) > c.Time/3*2
+	return (c.Reads > 0 && c.reads > c.Reads/3*2) || (c.Time > 0 && time.Since(c.start) > c.Time/3*2)
 }
 
 // pause yields the CPU to other queries. If s is nil, it only checks whether ctx is done.

@@ -234,7 +234,7 @@ func (m *model) targets(q *Query) []Permission {
 			hasPermissions := slices.ContainsFunc(d.Relations, func(r *schema.Relation) bool { return r.IsPermission() && !r.IsHelper() })
 			for _, r := range d.Relations {
 				member := Member{d.Name, r.Name}
-				if !isReached[member] || r.IsHelper() || s.graph.Schema().IsPrivate(r) && member != q.Relation {
+				if !isReached[member] || r.IsHelper() || (s.graph.Schema().IsPrivate(r) && member != q.Relation) {
 					continue
 				}
 				isComparable := r.Rewrite != nil || !hasPermissions || !m.isUsed(member) || member == q.Relation

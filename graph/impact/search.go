@@ -271,7 +271,7 @@ func (s *search) compareGroups() {
 	for _, isProbing := range []bool{true, false} {
 		for _, g := range s.groups {
 			for _, subject := range g.subjects {
-				if !s.spend(1) || pending[subject] != nil && s.hasCountedEnough() {
+				if !s.spend(1) || (pending[subject] != nil && s.hasCountedEnough()) {
 					return
 				}
 				if pending[subject] == nil {
@@ -394,7 +394,7 @@ func (s *search) followBatch(a *atom, e *edge) (last *tuple.Key) {
 // count adds a changed access to the result. It ignores the access if the current atom is not for the
 // permission being compared, or if Query.Include rejects it.
 func (s *search) count(current *atom, a Access) {
-	if current.member() != s.out.Member || s.Include != nil && !s.Include(a) {
+	if current.member() != s.out.Member || (s.Include != nil && !s.Include(a)) {
 		return
 	}
 	category := categoryUncertain

@@ -115,7 +115,7 @@ func (x *explained) checkAtom(s *graph.Step, names bool) {
 	q.Object, q.Permission = s.Object, s.Relation
 	want := oracletest.Check(x.T, x.Graph, x.Store, x.rev, q)
 	got := values[s.Outcome]
-	if got != want.Value || names && got == oracle.Conditional && !cmp.Equal(s.Missing, want.Missing) {
+	if got != want.Value || (names && got == oracle.Conditional && !cmp.Equal(s.Missing, want.Missing)) {
 		x.fail("%v %s#%s: got %v %q, want %v as when it is asked alone", s.Kind, s.Object, s.Relation, s.Outcome, s.Missing, want)
 	}
 }

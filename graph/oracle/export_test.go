@@ -84,7 +84,7 @@ func (x *expansion) eval(t Table, n *graph.Tree) Bounds {
 			out = exactly(Allowed)
 		}
 	case graph.TreeSubject:
-		if s := n.Tuple.Subject; x.view.subjects[s] || s.IsWildcard() && x.view.types[s.Type] {
+		if s := n.Tuple.Subject; x.view.subjects[s] || (s.IsWildcard() && x.view.types[s.Type]) {
 			out = exactly(Allowed)
 		}
 	}

@@ -144,7 +144,7 @@ func referencedBy(facts store.Facts) func(tuple.Tuple) bool {
 	return func(t tuple.Tuple) bool {
 		set := t.Key()
 		set.Subject.ID = ""
-		return keys[t.Key()] || keys[set] && !t.Subject.IsWildcard()
+		return keys[t.Key()] || (keys[set] && !t.Subject.IsWildcard())
 	}
 }
 

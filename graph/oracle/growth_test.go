@@ -94,7 +94,7 @@ func grownWorld(t *testing.T, seed uint64, grow growth, n int) (*world, []graph.
 	templates := slices.DeleteFunc(random.Tuples(w.Rand, w.Schema, 40, false), func(t tuple.Tuple) bool {
 		// A wildcard concerns every subject, and .all() must read its tuple set until it finds a tuple that
 		// has not expired.
-		return t.Subject.IsWildcard() || !t.ExpireTime.IsZero() && strings.Contains(text, t.Relation+".all(")
+		return t.Subject.IsWildcard() || (!t.ExpireTime.IsZero() && strings.Contains(text, t.Relation+".all("))
 	})
 	var tuples []tuple.Tuple
 	// Tuple sets are read newest first, so give the worlds of all sizes the same newest tuples.

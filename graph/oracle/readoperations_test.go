@@ -153,7 +153,7 @@ func (r *reading) verifyReviews(q graph.Query) {
 			if row.Outcome == graph.OutcomeAllowed && len(row.Paths) == 0 && !row.HasMorePaths {
 				r.fail("got %+v, want a path or HasMorePaths", row)
 			}
-			hasRow = hasRow || row.Object == q.Object && (row.Subject == subject || row.Subject == tuple.Subject{Type: subject.Type, ID: tuple.Wildcard})
+			hasRow = hasRow || (row.Object == q.Object && (row.Subject == subject || row.Subject == tuple.Subject{Type: subject.Type, ID: tuple.Wildcard}))
 		}
 		if !hasRow && result.Incomplete == "" {
 			r.expect(oracle.Denied, r.checkAccess(q.Object, q.Permission, subject), "no row in", query)
@@ -174,7 +174,7 @@ func (r *reading) verifyImpact(q graph.Query) {
 	result, err := impact.Compare(r.T.Context(), r.view, &impact.Query{
 		Old: r.Graph, New: r.Graph, Tuples: changes, Now: q.Now, Limits: q.Limits, Reads: maxReads, Examples: 3, Relation: member, Subject: subject,
 		Include: func(a impact.Access) bool {
-			isReported[a.Object] = isReported[a.Object] || a.Subject == subject && a.Permission == q.Permission
+			isReported[a.Object] = isReported[a.Object] || (a.Subject == subject && a.Permission == q.Permission)
 			return true
 		},
 	})

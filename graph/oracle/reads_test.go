@@ -209,7 +209,7 @@ func (r *reading) expect(got, want oracle.Value, about ...any) {
 	switch {
 	case got == want:
 		r.compared[r.operation]++
-	case !r.mayFail || got != oracle.Failed && want != oracle.Failed:
+	case !r.mayFail || (got != oracle.Failed && want != oracle.Failed):
 		r.T.Helper()
 		r.fail("%v: got %v, want %v", about, got, want)
 	}

@@ -75,7 +75,7 @@ func TestOracle_ContextOnlyDecides(t *testing.T) {
 			}
 			got := oracletest.Check(t, w.Graph, w.Store, a.Rev, q)
 			definite := a.Result.Value == oracle.Allowed || a.Result.Value == oracle.Denied
-			if got.Value == oracle.Conditional || definite && got.Value != a.Result.Value {
+			if got.Value == oracle.Conditional || (definite && got.Value != a.Result.Value) {
 				c := testCase{w.Schema, w.Tuples[a.Rev], q}
 				t.Fatalf("seed %d: got %v with more context, want an answer that is consistent with %v\n%s", seed, got, a.Result, c.scenario("?"))
 			}

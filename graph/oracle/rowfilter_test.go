@@ -72,7 +72,7 @@ func newFilterCase(r *reading, d *schema.Definition) *filterCase {
 		for _, t := range relation.Types {
 			name := columnName(relation.Name, t.Type, t.Relation, t.Wildcard)
 			hasTraits[name] = hasTraits[name] || t.Caveat != "" || t.Expiration
-			isSingle = isSingle && (t.Relation == "" && !t.Wildcard || r.Rand.IntN(8) == 0)
+			isSingle = isSingle && ((t.Relation == "" && !t.Wildcard) || r.Rand.IntN(8) == 0)
 		}
 		for _, name := range slices.Sorted(maps.Keys(hasTraits)) {
 			if r.Rand.IntN(4) >= share || hasTraits[name] {

@@ -74,7 +74,7 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 				return false
 			}
 			subjects[a.Subject], objects[a.Object] = true, true
-			hasWildcard = hasWildcard || !isSubject && a.Subject.IsWildcard()
+			hasWildcard = hasWildcard || (!isSubject && a.Subject.IsWildcard())
 			return true
 		},
 	})

@@ -83,14 +83,14 @@ func TestGrants_AgreeWithTheOracle(t *testing.T) {
 				fail("got no first way that accounts for the answer %v", a.Result)
 			}
 			for i, way := range r.Access {
-				if way.Truncated || way.IsConditional && r.HasMore && len(r.Access) == 1 {
+				if way.Truncated || (way.IsConditional && r.HasMore && len(r.Access) == 1) {
 					continue // The only path of a conditional decision may begin at a failure.
 				}
 				if slices.ContainsFunc(way.Paths, func(p reason.Path) bool { return !isChain(p, a.Query, tuples) }) {
 					fail("way %d has a path that is no chain from the subject to the object", i)
 				}
 				// With a negation, a way can also depend on tuples that lift a ban.
-				if got := solve(w, a.Query, pathTuples(way)); !kinds.Negation && (got == oracle.Denied || !way.IsConditional && got != oracle.Allowed) {
+				if got := solve(w, a.Query, pathTuples(way)); !kinds.Negation && (got == oracle.Denied || (!way.IsConditional && got != oracle.Allowed)) {
 					fail("got %v with only the tuples of way %d, want access", got, i)
 				}
 			}
@@ -99,7 +99,7 @@ func TestGrants_AgreeWithTheOracle(t *testing.T) {
 				incomplete++
 				// Without a negation, FindGrants alone must find every way. It must not rely on the final
 				// check in FindAllAccess to set HasMore.
-				if grants, err := reason.FindGrants(t.Context(), w.Graph, view, &a.Query, reason.MaxGrants); err != nil || !kinds.Negation && !grants.HasMore {
+				if grants, err := reason.FindGrants(t.Context(), w.Graph, view, &a.Query, reason.MaxGrants); err != nil || (!kinds.Negation && !grants.HasMore) {
 					fail("the search has missed a way without saying so, or failed with %v", err)
 				}
 				continue

@@ -83,7 +83,7 @@ func (s *search) keptCandidates(key tuple.Key) (candidates []Kept) {
 		}
 		hasPermissions := slices.ContainsFunc(definition.Relations, isComputed)
 		for _, relation := range definition.Relations {
-			if isComputed(relation) && !s.graph.Schema().IsPrivate(relation) || !hasPermissions {
+			if (isComputed(relation) && !s.graph.Schema().IsPrivate(relation)) || !hasPermissions {
 				candidates = append(candidates, Kept{Object: object, Permission: relation.Name, Subject: key.Subject, isRelation: !relation.IsPermission()})
 			}
 		}

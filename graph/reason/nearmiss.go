@@ -166,7 +166,7 @@ func (f *finder) find(s *graph.Step, object tuple.Object, above []*graph.Step) {
 	}
 	switch s.Kind {
 	case graph.StepTuple:
-		if s.Expired || s.Caveat != nil && s.Caveat.Outcome == graph.OutcomeDenied {
+		if s.Expired || (s.Caveat != nil && s.Caveat.Outcome == graph.OutcomeDenied) {
 			f.ignored = append(f.ignored, s)
 			return
 		}

@@ -285,7 +285,7 @@ func (s *search) find(r *Reason) (found [][]graph.Override) {
 			}
 			for _, t := range s.candidates(r, set) {
 				changes := append(slices.Clip(set), t)
-				if s.budget <= 0 || onlyPersonal && !s.allNameSubject(t) || containsAny(changes, found) || !s.isNew(changes) {
+				if s.budget <= 0 || (onlyPersonal && !s.allNameSubject(t)) || containsAny(changes, found) || !s.isNew(changes) {
 					continue
 				}
 				a, err := s.graph.Check(s.ctx, s.view, s.changed(changes))
@@ -380,7 +380,7 @@ type candidates struct {
 func (c *candidates) add(t graph.Override) {
 	if i := slices.IndexFunc(c.tuples, func(other graph.Override) bool { return other.Key() == t.Key() }); i >= 0 {
 		c.tuples[i] = t
-	} else if limit := c.search.graph.Thresholds().MaxCandidates; len(c.tuples) < limit || c.breadth([]graph.Override{t}) == 0 && len(c.tuples) < 2*limit {
+	} else if limit := c.search.graph.Thresholds().MaxCandidates; len(c.tuples) < limit || (c.breadth([]graph.Override{t}) == 0 && len(c.tuples) < 2*limit) {
 		c.tuples = append(c.tuples, t)
 	}
 }

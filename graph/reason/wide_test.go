@@ -81,7 +81,7 @@ func TestReason_OtherBindingsChangeNeitherTheCauseNorTheCost(t *testing.T) {
 					t.Fatal(err)
 				}
 				text, cost := r.String(), r.TotalReads+grants.Reads
-				if !strings.Contains(text, cause) || texts[user] != "" && text != texts[user] {
+				if !strings.Contains(text, cause) || (texts[user] != "" && text != texts[user]) {
 					t.Errorf("%s, %d bindings: got\n%swant %q, and the same as with fewer bindings:\n%s", expression, n, text, cause, texts[user])
 				}
 				if n == 3000 && cost > reads[user]*5/4 {
@@ -226,7 +226,7 @@ func TestReason_LargeTupleSetsAgreeWithSmallOnesOnRandomWorlds(t *testing.T) {
 				reasons[i] = r
 			}
 			want, got := reasons[0], reasons[1]
-			if got.Decision != graph.Denied && got.String() != want.String() || isReached(want) && !isReached(got) && !got.HasMoreMisses {
+			if (got.Decision != graph.Denied && got.String() != want.String()) || (isReached(want) && !isReached(got) && !got.HasMoreMisses) {
 				t.Fatalf("seed %d: got\n%swant\n%s\n%s", seed, got, want, oracletest.Scenario("?", w.Schema, w.Tuples[a.Rev], a.Query))
 			}
 		}

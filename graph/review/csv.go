@@ -215,7 +215,7 @@ var (
 
 // escape inserts an apostrophe wherever a spreadsheet formula could begin in cell.
 func escape(cell string) string {
-	if cell == "" || 'a' <= cell[0] && cell[0] <= 'z' && !strings.ContainsAny(cell, ";\t\r\n") {
+	if cell == "" || ('a' <= cell[0] && cell[0] <= 'z' && !strings.ContainsAny(cell, ";\t\r\n")) {
 		// Fast path for the usual case, which avoids the regular expression.
 		return cell
 	}

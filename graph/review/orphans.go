@@ -52,7 +52,7 @@ func FindOrphans(ctx context.Context, g *graph.Graph, v store.View, q *Query, le
 		Old: g, New: g, Tuples: q.Overrides, Now: q.Now, Limits: q.Limits, Scheduler: q.Scheduler, Examples: 1, Include: examine,
 	})
 	err = cmp.Or(stopErr, err)
-	isAtLimit := errors.As(err, new(*graph.LimitError)) || limited.Err() != nil && ctx.Err() == nil
+	isAtLimit := errors.As(err, new(*graph.LimitError)) || (limited.Err() != nil && ctx.Err() == nil)
 	if err != nil && !isAtLimit {
 		return nil, false, err
 	}

@@ -177,7 +177,7 @@ func TestFindOrphans_SaysThatItWasCutShort(t *testing.T) {
 		}
 		all, _, _ := find()
 		d.query.Time = -1
-		if some, isComplete, err := find(); err != nil || isComplete && len(some) != len(all) {
+		if some, isComplete, err := find(); err != nil || (isComplete && len(some) != len(all)) {
 			t.Errorf("seed %d: got %d of %d orphans, isComplete %t and the error %v", d.Seed, len(some), len(all), isComplete, err)
 		}
 	})

@@ -115,7 +115,7 @@ func TestRun_EqualsTheOracleOnRandomWorlds(t *testing.T) {
 			}
 			for _, subject := range subjects {
 				for atom, bounds := range w.Solve(rev, &graph.Query{Subjects: []tuple.Subject{subject}, Object: chosen.Object, Now: now}) {
-					if q.Scope == review.OfObject && atom.Object != chosen.Object || q.Scope == review.OfMany && !isNamed(w.Tuples[rev], atom.Object) {
+					if (q.Scope == review.OfObject && atom.Object != chosen.Object) || (q.Scope == review.OfMany && !isNamed(w.Tuples[rev], atom.Object)) {
 						continue
 					}
 					want := outcomes[bounds.Value()]
@@ -160,7 +160,7 @@ func pathProblem(w *oracletest.World, rev uint64, now int64, r *review.Review, r
 		for _, i := range p.Tuples {
 			t := r.Tuples[i]
 			// The next operand of an intersection begins at the subject again.
-			isConnected := t.Subject.Object() == at || t.Subject.Object() == row.Subject.Object() || t.Subject.IsWildcard() && t.Subject.Type == row.Subject.Type
+			isConnected := t.Subject.Object() == at || t.Subject.Object() == row.Subject.Object() || (t.Subject.IsWildcard() && t.Subject.Type == row.Subject.Type)
 			if !isConnected || !slices.Contains(w.Tuples[rev], t) || unixnano.HasPassed(t.ExpireTime, now) {
 				return fmt.Sprintf("the invalid tuple %s on a path", t)
 			}
@@ -170,7 +170,7 @@ func pathProblem(w *oracletest.World, rev uint64, now int64, r *review.Review, r
 			}
 		}
 		value := oracle.SolveFor(&alone, subject, row.Object, now)[oracle.Atom{Object: row.Object, Relation: row.Permission}].Value()
-		if at != row.Object || isMonotonic && (value == oracle.Denied || value != oracle.Allowed && !p.IsConditional) {
+		if at != row.Object || (isMonotonic && (value == oracle.Denied || (value != oracle.Allowed && !p.IsConditional))) {
 			return fmt.Sprintf("the path %v, which alone is %v,", alone.Tuples, value)
 		}
 	}

@@ -55,7 +55,7 @@ func TestFormat_ChangesOnlyABlockOfLines(t *testing.T) {
 		"\nschema: |\n  definition a {\n  x }\n":        "f.yaml:4:",
 	} {
 		got, err := Format("f.yaml", []byte(text))
-		if err == nil && got != want || err != nil && !strings.HasPrefix(err.Error(), want) {
+		if (err == nil && got != want) || (err != nil && !strings.HasPrefix(err.Error(), want)) {
 			t.Errorf("%q: got %q and %v, want %q", text, got, err, want)
 		}
 	}

@@ -51,7 +51,7 @@ func compareWithChecks(t *testing.T, w *evaluator, at atom) error {
 		_, isNamed := set[user]
 		wildcard, hasWildcard := set[wildcardOf(user)]
 		_, isException := wildcard.except[user]
-		if (isNamed || hasWildcard && !isException) != (result.Decision == graph.Allowed) {
+		if (isNamed || (hasWildcard && !isException)) != (result.Decision == graph.Allowed) {
 			return errors.New(user.String() + " is " + result.Decision.String())
 		}
 	}

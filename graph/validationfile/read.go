@@ -207,7 +207,7 @@ func (d directory) readInside(name string) ([]byte, error) {
 func (d directory) readInRepository(name string) ([]byte, error) {
 	target, targetErr := realPath(name)
 	root, rootErr := realPath(d.path)
-	if extension := filepath.Ext(target); targetErr != nil || rootErr != nil || extension != ".zed" && extension != ".fga" {
+	if extension := filepath.Ext(target); targetErr != nil || rootErr != nil || (extension != ".zed" && extension != ".fga") {
 		return nil, errExternalFile
 	}
 	for {

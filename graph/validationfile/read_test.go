@@ -78,7 +78,7 @@ func TestParse_LosesNoPartOfAFile(t *testing.T) {
 		"schema: '1.2'\ncontents: [a.fga]\n---\ncontents: [b.fga]\n":       "more than one YAML document",
 	} {
 		err := readAndTest(t, filepath.Join(dir, "f.yaml"), text, Options{})
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
 	}
@@ -118,7 +118,7 @@ func TestRead_StaysInTheDirectory(t *testing.T) {
 			text := strings.ReplaceAll(reference.text, "PATH", path)
 			err := readAndTest(t, filepath.Join(dir, "f"), text, Options{})
 			isRejected := err != nil && strings.Contains(err.Error(), "--allow-external-files")
-			if isRejected != wantRejection || !isRejected && err != nil {
+			if isRejected != wantRejection || (!isRejected && err != nil) {
 				t.Errorf("%s %s: got %v, want a refusal: %t", name, path, err, wantRejection)
 			}
 			if err := readAndTest(t, filepath.Join(dir, "f"), text, Options{AllowExternalFiles: true}); err != nil {

@@ -50,7 +50,7 @@ func measureRowFilters(t *testing.T, file *validationfile.File, customers int) m
 	}
 	costs := map[filterRequest]filterCost{}
 	for _, role := range tuples {
-		if role.Object.Type != "organization" || role.Relation != "member" && role.Relation != "admin" {
+		if role.Object.Type != "organization" || (role.Relation != "member" && role.Relation != "admin") {
 			continue
 		}
 		for _, permission := range g.Schema().Permissions(g.Schema().Definition("document")) {

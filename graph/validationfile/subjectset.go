@@ -162,7 +162,7 @@ func (a subjectSet) subtract(b subjectSet) subjectSet {
 		w, hasWildcard := b[wildcardOf(s)]
 		exception, isException := w.except[s]
 		switch {
-		case !hasWildcard || isException && !exception.isCaveated:
+		case !hasWildcard || (isException && !exception.isCaveated):
 			// No wildcard of b covers s.
 			out[s] = e
 		case s.IsWildcard():

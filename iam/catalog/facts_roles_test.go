@@ -191,7 +191,7 @@ func TestFacts15_4_ExclusionsAreAbsentPermissions(t *testing.T) {
 		t.Errorf("admin has not %v, want %v", got, want)
 	}
 	for _, p := range role(t, "editor").Permissions {
-		if strings.HasSuffix(p, ".updateAccessBindings") || strings.HasPrefix(p, "kms.") && strings.HasSuffix(p, ".delete") {
+		if strings.HasSuffix(p, ".updateAccessBindings") || (strings.HasPrefix(p, "kms.") && strings.HasSuffix(p, ".delete")) {
 			t.Errorf("editor has %s", p)
 		}
 	}

@@ -179,7 +179,7 @@ func TestMinimal_HasTheIAMsOwnServicesUnchanged(t *testing.T) {
 	}
 	for _, full := range Shipped().Roles() {
 		r, exists := c.Role(full.ID)
-		if exists == isLeftOut(full.ID) || exists && !slices.Equal(r.Permissions, slices.DeleteFunc(slices.Clone(full.Permissions), isLeftOut)) {
+		if exists == isLeftOut(full.ID) || (exists && !slices.Equal(r.Permissions, slices.DeleteFunc(slices.Clone(full.Permissions), isLeftOut))) {
 			t.Errorf("role %s: got %+v, want the shipped role without the other services, or none if it belongs to one", full.ID, r)
 		}
 	}

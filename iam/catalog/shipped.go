@@ -52,7 +52,7 @@ func (e Edition) sourceWithout(declared map[string]Service) []byte {
 	isLeftOut := func(word string) bool {
 		service := serviceOf(strings.TrimPrefix(word, "-"))
 		_, isDeclared := declared[service]
-		return isDeclared || e == Minimal && validWord(service) && !slices.Contains(minimalServices, service)
+		return isDeclared || (e == Minimal && validWord(service) && !slices.Contains(minimalServices, service))
 	}
 	source := fmt.Appendf(nil, "%s\n[%s]\n%d\t%s\n", firstLine, shippedSection, Number, e)
 	for _, section := range []string{"kinds", "verbs", "roles", "grants", scopesSection, accountsSection} {
@@ -95,7 +95,7 @@ func (p *parser) shipped() error {
 	for _, r := range p.rows[shippedSection] {
 		number, err := strconv.Atoi(r.fields[0])
 		edition := Edition(r.fields[1])
-		if err != nil || edition != Full && edition != Minimal {
+		if err != nil || (edition != Full && edition != Minimal) {
 			return r.errorf("expected a number, and %q or %q", Full, Minimal)
 		}
 		p.cat.number = number
@@ -128,7 +128,7 @@ func (c *Catalog) Update(used InUse) (*Catalog, error) {
 		source = bytes.Replace(source, []byte(heading), []byte(heading+strings.Join(fields, "\t")+"\n"), 1)
 	}
 	isGone := func(kind string) bool {
-		return c.isDeclared(kind) || next.kindOf[kind] == nil && !slices.Contains(used.Kinds, kind)
+		return c.isDeclared(kind) || (next.kindOf[kind] == nil && !slices.Contains(used.Kinds, kind))
 	}
 	tierOf := map[string]string{}
 	for _, p := range used.Permissions {

@@ -113,7 +113,7 @@ func (v *verbs) eachSelected(selector string, isExclusion bool, f func(int)) (fo
 
 	// The selector is a pattern. Its words before the first "*" select a range of permissions.
 	words := strings.Split(selector, ".")
-	if len(words) != 3 || words[0] == "*" && words[1] != "*" {
+	if len(words) != 3 || (words[0] == "*" && words[1] != "*") {
 		return false
 	}
 	scope := ""

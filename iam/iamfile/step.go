@@ -195,5 +195,5 @@ func (f *Field) isSame(a, b any) bool {
 	if f.AnyOrder {
 		x, y = slices.Sorted(slices.Values(x)), slices.Sorted(slices.Values(y))
 	}
-	return len(x) == 0 && len(y) == 0 || reflect.DeepEqual(x, y)
+	return (len(x) == 0 && len(y) == 0) || reflect.DeepEqual(x, y)
 }

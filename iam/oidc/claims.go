@@ -37,7 +37,7 @@ func (c *Claims) Lookup(name string) (any, error) {
 	parent, key := locate(c.all, name)
 	value := parent[key]
 	verified := parent[key+"_verified"]
-	trusted := verified == true || key == "email" && verified == nil && c.TrustEmail
+	trusted := verified == true || (key == "email" && verified == nil && c.TrustEmail)
 	if unverified[key] != "" && !trusted {
 		return value, &Error{IsSigned: true, Err: errors.New(unverified[key])}
 	}

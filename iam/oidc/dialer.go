@@ -69,7 +69,7 @@ func checkURL(r *http.Request, allowed []string) error {
 	if r.URL.Hostname() == "" {
 		return fmt.Errorf("%q has no host", r.URL.Redacted())
 	}
-	if r.URL.Scheme == "https" || r.URL.Scheme == "http" && isAllowed(allowed, r.URL.Hostname(), cmp.Or(r.URL.Port(), "80")) {
+	if r.URL.Scheme == "https" || (r.URL.Scheme == "http" && isAllowed(allowed, r.URL.Hostname(), cmp.Or(r.URL.Port(), "80"))) {
 		return nil
 	}
 	return fmt.Errorf("%s: only HTTPS is allowed", r.URL.Redacted())

@@ -10,7 +10,7 @@ import (
 // if its "_verified" claim is absent.
 func (c *Claims) Lacks(name string) bool {
 	parent, key := locate(c.all, name)
-	return parent[key] == nil || unverified[key] != "" && parent[key+"_verified"] == nil
+	return parent[key] == nil || (unverified[key] != "" && parent[key+"_verified"] == nil)
 }
 
 // AddUserInfo fills in missing claims of c from the UserInfo endpoint of the issuer that signed c (OpenID

@@ -214,7 +214,7 @@ func (c *Connector) connect(ctx context.Context, onNotice pgconn.NoticeHandler, 
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.started = started
-		if s != c.server || wasSuspect && generation == c.generation {
+		if s != c.server || (wasSuspect && generation == c.generation) {
 			c.server, c.isSuspect = s, false
 			c.generation++
 		}

@@ -112,7 +112,7 @@ func (p *Pool) fill(ctx context.Context) {
 					p.connector.config.Log.Warn("failed to open another connection to the database", "open", open, "wanted", p.connector.poolSize, "err", OneLine(err))
 				}
 			}
-			isShort = (isShort || err != nil && open > 0) && open < p.connector.poolSize
+			isShort = (isShort || (err != nil && open > 0)) && open < p.connector.poolSize
 		}
 		select {
 		case <-next:
@@ -178,7 +178,7 @@ func (p *Pool) dispatchLocked() {
 		p.failWaitingLocked(errClosed)
 	}
 	p.waiting = slices.DeleteFunc(p.waiting, func(w *waiter) bool {
-		if len(p.idle) == 0 || p.isSearching || w.lane == p.Slow && p.Slow.lent >= max(1, p.openLocked()/2) {
+		if len(p.idle) == 0 || p.isSearching || (w.lane == p.Slow && p.Slow.lent >= max(1, p.openLocked()/2)) {
 			return false
 		}
 		w.conn = p.idle[0]
@@ -241,6 +241,6 @@ func (l *Lane) release(conn *Conn, hasFailed bool) {
 	defer p.mu.Unlock()
 	l.lent--
 	p.idle = append(p.idle, conn)
-	p.isSearching = p.isSearching || hasFailed && !conn.IsOutdated()
+	p.isSearching = p.isSearching || (hasFailed && !conn.IsOutdated())
 	p.dispatchLocked()
 }

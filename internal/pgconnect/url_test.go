@@ -72,7 +72,7 @@ func TestNew_RejectsParametersWithoutEffect(t *testing.T) {
 		"target_session_attrs=read-write&role=pemba": "",
 	} {
 		_, err := New(Config{URL: "postgres://ann@db/pemba?" + query, Schema: "production", HasPool: true})
-		if (err == nil) != (want == "") || err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret")) {
+		if (err == nil) != (want == "") || (err != nil && (!strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret"))) {
 			t.Errorf("%s: got the error %v, want %q", query, err, want)
 		}
 	}

@@ -20,7 +20,7 @@ func TestComponent_AgreesWithTheTransitiveClosure(t *testing.T) {
 			reaches[via][via] = true
 			for a := range n {
 				for b := range n {
-					reaches[a][b] = reaches[a][b] || reaches[a][via] && reaches[via][b]
+					reaches[a][b] = reaches[a][b] || (reaches[a][via] && reaches[via][b])
 				}
 			}
 		}
@@ -28,7 +28,7 @@ func TestComponent_AgreesWithTheTransitiveClosure(t *testing.T) {
 		for a := range n {
 			for b := range n {
 				x, y := f.Component(a), f.Component(b)
-				if (x == y) != (reaches[a][b] && reaches[b][a]) || reaches[a][b] && x < y {
+				if (x == y) != (reaches[a][b] && reaches[b][a]) || (reaches[a][b] && x < y) {
 					t.Fatalf("seed %d: got the components %d and %d for the vertices %d and %d of %v", seed, x, y, a, b, edges)
 				}
 			}

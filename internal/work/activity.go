@@ -45,5 +45,5 @@ func (s *Scheduler) mayNeedShortSlot(owner Owner, now time.Duration) bool {
 		return false
 	}
 	last := s.served.Load()
-	return now-last.otherAt < activityWindow || now-last.at < activityWindow && last.owner != owner && last.caller != owner
+	return now-last.otherAt < activityWindow || (now-last.at < activityWindow && last.owner != owner && last.caller != owner)
 }

@@ -102,7 +102,7 @@ func (e *BudgetError) Error() string {
 func (b *Budget) Take(owner Owner, n int64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if n == 0 && b.debts[owner] == 0 || b.tryLocked(owner, n) {
+	if (n == 0 && b.debts[owner] == 0) || b.tryLocked(owner, n) {
 		return nil
 	}
 	return b.rejectionLocked(owner, n)

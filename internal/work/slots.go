@@ -66,7 +66,7 @@ func (s *Scheduler) requestShort(t *Task, now time.Duration) *slot {
 		return nil
 	}
 	wanted := &slot{account: a, granted: make(chan struct{})}
-	if t.ran > 0 || t.config.HasManyTenants && !t.isServing && !t.isLarge {
+	if t.ran > 0 || (t.config.HasManyTenants && !t.isServing && !t.isLarge) {
 		wanted.element = a.shortQueue.PushFront(wanted)
 	} else {
 		wanted.element = a.shortQueue.PushBack(wanted)

@@ -121,7 +121,7 @@ func (Codec) Marshal(v any) (mem.BufferSlice, error) {
 // Sizes from 32 KiB to 256 KiB bypass the pool. The pool would clear a whole 1 MiB buffer for them, which is
 // slower than allocating.
 func newBuffer(size int) (b []byte, pooled *[]byte) {
-	if mem.IsBelowBufferPoolingThreshold(size) || size > 32<<10 && size <= 256<<10 {
+	if mem.IsBelowBufferPoolingThreshold(size) || (size > 32<<10 && size <= 256<<10) {
 		return make([]byte, size), nil
 	}
 	pooled = mem.DefaultBufferPool().Get(size)

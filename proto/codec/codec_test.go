@@ -31,7 +31,7 @@ func fill(rng *rand.Rand, m protoreflect.Message, depth int) {
 	fields := m.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
-		if rng.IntN(3) == 0 || f.Message() != nil && depth == 0 {
+		if rng.IntN(3) == 0 || (f.Message() != nil && depth == 0) {
 			continue
 		}
 		switch {

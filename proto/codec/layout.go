@@ -90,7 +90,7 @@ func (l *layout) isPlain(b []byte) bool {
 			}
 			b = rest[n:]
 		}
-		if f.kind == stringField && !utf8.Valid(value) || f.kind == messageField && !f.message.isPlain(value) {
+		if (f.kind == stringField && !utf8.Valid(value)) || (f.kind == messageField && !f.message.isPlain(value)) {
 			return false
 		}
 	}

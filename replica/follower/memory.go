@@ -39,7 +39,7 @@ func (m *Memory) reserve(f *Follower, own *Replica, size func() int64) (availabl
 		return 0, nil
 	}
 	available, err = m.resize(f, size())
-	if err == nil || own == nil && size() > m.Limit {
+	if err == nil || (own == nil && size() > m.Limit) {
 		return available, err
 	}
 	for _, c := range m.replicasByHistory(own) {

@@ -192,7 +192,7 @@ func (s *stream) apply(part *client.ReplicateMessage) error {
 // Config.Memory, even without its history.
 func (s *stream) measure() error {
 	memory := s.follower.config.Memory
-	if memory == nil || time.Since(s.measuredAt) < measureInterval && s.unmeasured < measureBytes {
+	if memory == nil || (time.Since(s.measuredAt) < measureInterval && s.unmeasured < measureBytes) {
 		return nil
 	}
 	s.measuredAt, s.unmeasured = time.Now(), 0

@@ -72,7 +72,7 @@ func TestCode_RejectsCollisions(t *testing.T) {
 		for _, language := range languages {
 			_, err := Code(parse(t, text), Config{Language: language})
 			_, isCollision := errors.AsType[*CollisionError](err)
-			if want := slices.Contains(collidesIn, language); isCollision != want || !want && err != nil {
+			if want := slices.Contains(collidesIn, language); isCollision != want || (!want && err != nil) {
 				t.Errorf("%s: got %v, want a collision: %t, for:\n%s", language, err, want, text)
 			}
 		}

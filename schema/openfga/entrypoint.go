@@ -118,8 +118,8 @@ func (s *entrySearch) enter(r *relation) bool {
 		s.isStraight = false
 		return r.hasEntry
 	}
-	found := s.isStraight && r.isStraight || s.find(r, r.rewrite)
-	r.isStraight = r.isStraight || found && s.isStraight
+	found := (s.isStraight && r.isStraight) || s.find(r, r.rewrite)
+	r.isStraight = r.isStraight || (found && s.isStraight)
 	return found
 }
 

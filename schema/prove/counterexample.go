@@ -99,7 +99,7 @@ func (l link) tuple() Tuple {
 	}
 	allowed := slices.DeleteFunc(slices.Clone(l.slot.relation.Types), func(r schema.TypeRestriction) bool {
 		isOtherSlot := r.Type != l.slot.typ || r.Relation != l.slot.userset || r.Wildcard != (l.kind == hasWildcard)
-		return isOtherSlot || l.kind == hasFalseCaveat && r.Caveat == ""
+		return isOtherSlot || (l.kind == hasFalseCaveat && r.Caveat == "")
 	})
 	r := slices.MinFunc(allowed, func(a, b schema.TypeRestriction) int { return cost(a) - cost(b) })
 	t := Tuple{IsCaveatFalse: l.kind == hasFalseCaveat}

@@ -167,7 +167,7 @@ func TestProve_EndsOnHardInput(t *testing.T) {
 			return nil
 		}
 		got := describeResult(set.prove(pause, s, parseInvariant(t, s, "doc: fit"), func(*Counterexample) (bool, error) { return false, nil }))
-		if got != want || want == tooManySteps && pauses < 50 {
+		if got != want || (want == tooManySteps && pauses < 50) {
 			t.Errorf("got %q after %d pauses, want %q, and at least 50 pauses if the steps are used up", got, pauses, want)
 		}
 	}
@@ -227,7 +227,7 @@ func TestSolver_AgreesWithTruthTables(t *testing.T) {
 		for want := 0; want < len(isRefuted); {
 			c := clause{literal(2 + r.IntN(2*variables)), literal(2 + r.IntN(2*variables)), literal(2 + r.IntN(2*variables))}
 			for row := range isRefuted {
-				isRefuted[row] = isRefuted[row] || !isTrueIn(row, c[0]) && !isTrueIn(row, c[1]) && !isTrueIn(row, c[2])
+				isRefuted[row] = isRefuted[row] || (!isTrueIn(row, c[0]) && !isTrueIn(row, c[1]) && !isTrueIn(row, c[2]))
 			}
 			for want < len(isRefuted) && isRefuted[want] {
 				want++
@@ -263,7 +263,7 @@ func TestProve_AssumesSingleRelations(t *testing.T) {
 		for _, single := range [][]schema.RelationName{nil, {{Type: "doc", Name: "folder"}, {Type: "doc", Name: "place"}, {Type: "folder", Name: "parent"}}} {
 			invariant.Single = single
 			got, err := newProofTester(nil, s, defaultSettings, nil).prove(invariant)
-			if err != nil || got.Verdict != want && single != nil || got.Verdict != Violated && single == nil {
+			if err != nil || (got.Verdict != want && single != nil) || (got.Verdict != Violated && single == nil) {
 				t.Errorf("%s with single %v: got %v and %v, want %v with single relations and a violation without", line, single, got.Verdict, err, want)
 			}
 		}

@@ -178,7 +178,7 @@ func (pt *proofTester) hasCycle(tuples []tuple.Tuple) bool {
 	var follows func(e schema.Expr, relation string) bool
 	follows = func(e schema.Expr, relation string) bool {
 		a, isArrow := e.(*schema.Arrow)
-		return isArrow && a.Tupleset == relation || slices.ContainsFunc(schema.Children(e), func(c schema.Expr) bool { return follows(c, relation) })
+		return (isArrow && a.Tupleset == relation) || slices.ContainsFunc(schema.Children(e), func(c schema.Expr) bool { return follows(c, relation) })
 	}
 	left := slices.DeleteFunc(slices.Clone(tuples), func(t tuple.Tuple) bool {
 		relations := pt.world.Schema.Definition(t.Object.Type).Relations
@@ -229,7 +229,7 @@ func (pt *proofTester) randomInvariant() *schema.Invariant {
 
 // randomExpr combines the names of d and the operands of its permissions, which makes many invariants true.
 func (pt *proofTester) randomExpr(d *schema.Definition, depth int) schema.Expr {
-	if depth == 0 || depth == 1 && pt.IntN(3) == 0 {
+	if depth == 0 || (depth == 1 && pt.IntN(3) == 0) {
 		first, second := pt.randomExpr(d, depth+1), pt.randomExpr(d, depth+1)
 		if pt.IntN(3) == 0 {
 			return &schema.Intersection{Children: []schema.Expr{first, second}}
@@ -316,7 +316,7 @@ func (pt *proofTester) refuteOnRandomWorlds(n int) error {
 		for range 1 + pt.IntN(24) {
 			t := pick(pt.Rand, all)
 			// Half of the worlds have no cycles. Some tuples have expired, and some caveats lack their context.
-			if i%2 == 0 && pt.hasCycle(append(tuples, t)) || slices.ContainsFunc(tuples, func(o tuple.Tuple) bool { return o.Key() == t.Key() }) {
+			if (i%2 == 0 && pt.hasCycle(append(tuples, t))) || slices.ContainsFunc(tuples, func(o tuple.Tuple) bool { return o.Key() == t.Key() }) {
 				continue
 			}
 			if !respectsSingle(pt.single, append(tuples, t)) {

@@ -213,7 +213,7 @@ func (s *search) limitsOf(f *formula, wanted input) (limits []limit) {
 	s.budget.spend(len(f.inputs))
 	for _, in := range f.inputs {
 		switch {
-		case in.slot != wanted.slot || in == wanted || in.kind != childGrants && in.kind != childLacks:
+		case in.slot != wanted.slot || in == wanted || (in.kind != childGrants && in.kind != childLacks):
 			// The fact says nothing more about this child.
 		case !f.isTrue(in):
 			limits = append(limits, limit{condition{in.target, in.kind == childLacks}, in.literal})

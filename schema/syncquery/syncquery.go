@@ -57,7 +57,7 @@ func RequireColumns(s *schema.Schema, d *schema.Dependencies, shape tuple.Shape,
 	for _, t := range restrictions {
 		allowsCaveat = allowsCaveat || t.Caveat != ""
 		allowsExpiry = allowsExpiry || t.Expiration
-		isPossible = isPossible || (t.Caveat == "" || c.HasCaveat) && (!t.Expiration || c.HasExpiration)
+		isPossible = isPossible || ((t.Caveat == "" || c.HasCaveat) && (!t.Expiration || c.HasExpiration))
 	}
 	switch {
 	case c.HasRelation && d.Polarity(shape.Type, shape.Relation) != schema.Grants:

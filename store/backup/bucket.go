@@ -52,7 +52,7 @@ func openBucket(location string, o Options) (*bucket, error) {
 	b := &bucket{name: name, prefix: prefix, timeout: cmp.Or(o.Timeout, time.Minute)}
 	endpoint := cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	u, err := url.Parse(endpoint)
-	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" || strings.Trim(u.Path, "/") != "" {
+	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") || strings.Trim(u.Path, "/") != "" {
 		return nil, fmt.Errorf("S3 endpoint %q: expected a URL without a path, for example https://s3.example.com", endpoint)
 	}
 	client, err := minio.New(u.Host, &minio.Options{

@@ -78,7 +78,7 @@ func TestNewest_DoesNotGuess(t *testing.T) {
 	want := func(location, name, problem string) {
 		t.Helper()
 		got, err := Newest(t.Context(), location, Options{})
-		if name != "" && got != filepath.Join(s.dir, name) || problem != "" && (err == nil || !strings.Contains(err.Error(), problem)) {
+		if (name != "" && got != filepath.Join(s.dir, name)) || (problem != "" && (err == nil || !strings.Contains(err.Error(), problem))) {
 			t.Errorf("%q, %v; want %s%s", got, err, name, problem)
 		}
 	}

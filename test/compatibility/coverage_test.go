@@ -75,7 +75,7 @@ func isRaftKind(k recordkind.Kind) bool {
 }
 
 func isDatabaseKind(k recordkind.Kind) bool {
-	return k.Scope != recordkind.System && isRaftKind(k) || k.Key == "term/"
+	return (k.Scope != recordkind.System && isRaftKind(k)) || k.Key == "term/"
 }
 
 func TestKinds_HaveAQueryOrAReason(t *testing.T) {

@@ -172,7 +172,7 @@ const accepted apierr.Reason = ""
 func (r restored) wantReason(what string, err error, want apierr.Reason) {
 	r.t.Helper()
 	e, hasReason := errors.AsType[*authz.Error](err)
-	if err == nil && want == accepted || hasReason && harness.DetailedReason(e.Reason, e.ClientMetadata()) == string(want) {
+	if (err == nil && want == accepted) || (hasReason && harness.DetailedReason(e.Reason, e.ClientMetadata()) == string(want)) {
 		return
 	}
 	if hasReason {

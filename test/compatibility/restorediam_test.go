@@ -38,7 +38,7 @@ func (r restored) exchange(audience, idToken string, wantAccepted bool) *iam.Ses
 	r.t.Helper()
 	session, err := r.iam.Exchange(r.t.Context(), &iam.Call{}, audience, r.fact("ID token "+idToken))
 	_, isRejected := errors.AsType[*iam.IDTokenError](err)
-	if wantAccepted && err != nil || !wantAccepted && !isRejected {
+	if (wantAccepted && err != nil) || (!wantAccepted && !isRejected) {
 		r.t.Fatalf("ID token %q for the audience %q: got the error %v, want accepted = %t", idToken, audience, err, wantAccepted)
 	}
 	return session

@@ -123,7 +123,7 @@ func submitKeepsOrderAndOwnOutcomes(t *testing.T, p pair) {
 	for i, pending := range submitted {
 		out, err := pending.Wait(t.Context())
 		wantsSuccess := i%len(cycle) != 1
-		if err != nil || (out.Code == store.OK) != wantsSuccess || wantsSuccess && out.Revision < previous {
+		if err != nil || (out.Code == store.OK) != wantsSuccess || (wantsSuccess && out.Revision < previous) {
 			t.Fatalf("command %d, after revision %d: got %+v and the error %v, want success to be %v", i, previous, out, err, wantsSuccess)
 		}
 		previous = max(previous, out.Revision)

@@ -143,7 +143,7 @@ func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut
 				subjects[a.Subject] = true
 			}
 			hasWrongCounts := accesses.Count != len(accesses.Sample) || accesses.Objects != len(objects) ||
-				!accesses.HasWildcard && accesses.Subjects != len(subjects)
+				(!accesses.HasWildcard && accesses.Subjects != len(subjects))
 			switch {
 			case !p.IsComplete && accesses.Count+accesses.Objects+accesses.Subjects > 0:
 				return fmt.Sprintf("%v is incomplete, but has a number", p.Member)
@@ -159,7 +159,7 @@ func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut
 	for k := range w.Values {
 		m := impact.Member{Type: k.Object.Type, Name: k.Permission}
 		isUnchanged := w.Direction(k) == 0 && !w.differs[k]
-		if isUnchanged || isCut[m] || isLeftOut(k) || m != extra && !w.IsCompared(m) {
+		if isUnchanged || isCut[m] || isLeftOut(k) || (m != extra && !w.IsCompared(m)) {
 			continue
 		}
 		wildcardKey := k

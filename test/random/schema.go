@@ -72,7 +72,7 @@ func Schema(r *rand.Rand, kinds Kinds) *schema.Schema {
 		if err != nil {
 			panic(fmt.Sprintf("random schema: %v\n%s", err, schema.Print(s)))
 		}
-		if len(warnings) == 0 || kinds.NegativeCycles && m.chance(50) {
+		if len(warnings) == 0 || (kinds.NegativeCycles && m.chance(50)) {
 			return s
 		}
 	}

@@ -131,7 +131,7 @@ func ScopeOf(tenant string) Scope {
 
 // Has reports whether the record with the given scope and key is of kind k.
 func (k Kind) Has(scope Scope, key string) bool {
-	return scope == k.Scope && (key == k.Key || strings.HasSuffix(k.Key, "/") && strings.HasPrefix(key, k.Key))
+	return scope == k.Scope && (key == k.Key || (strings.HasSuffix(k.Key, "/") && strings.HasPrefix(key, k.Key)))
 }
 
 // Check fails the test if s contains a record whose kind is not listed in All. It ignores reserved tenants

@@ -130,7 +130,7 @@ func TestUploads_ArriveUnchanged(t *testing.T) {
 	for client, wantChunked := range map[string]bool{"boto": false, "boto-crc32": true, "boto-sha256": true, "cli": false, "cli-sha1": true} {
 		for name, want := range files {
 			got, found, chunked := b.object(fmt.Sprintf("/b/%s/%s", client, name))
-			if !found || !bytes.Equal(got, want) || wantChunked && !chunked {
+			if !found || !bytes.Equal(got, want) || (wantChunked && !chunked) {
 				t.Errorf("%s, %s: found %v, aws-chunked %v, %d bytes; want the %d of the file", client, name, found, chunked, len(got), len(want))
 			}
 		}

@@ -194,7 +194,7 @@ func (o *keyOrder) checkNext(key []byte) error {
 	if len(key) == 0 {
 		return errors.New("a key is empty")
 	}
-	if o.last != nil && bytes.Compare(key, o.last) <= 0 || bytes.Compare(key, o.lowerBound) < 0 {
+	if (o.last != nil && bytes.Compare(key, o.last) <= 0) || bytes.Compare(key, o.lowerBound) < 0 {
 		return errors.New("keys are out of order")
 	}
 	return nil

@@ -85,7 +85,7 @@ var diskKey = []byte("pemba.disk_id")
 // Open opens and locks the node's persistent state. The caller must call Scan before Raft uses it.
 func Open(opts Options) (*Disk, error) {
 	d, err := openState(opts)
-	if err != nil || opts.AuditDir == "" && d.dir == nil {
+	if err != nil || (opts.AuditDir == "" && d.dir == nil) {
 		return d, err
 	}
 	opts.Audit.OnCorruption = func(file string, cause error) { opts.OnCorruption(&CorruptError{file, cause}) }

@@ -109,7 +109,7 @@ func readIdentity(text []byte, nodeID string) (Identity, error) {
 	if err != nil || id.Format == 0 || id.NodeID == "" || id.DiskID == "" {
 		return id, errNoIdentity
 	}
-	if sum, err := id.checksum(); err != nil || file.Checksum != "" && file.Checksum != sum {
+	if sum, err := id.checksum(); err != nil || (file.Checksum != "" && file.Checksum != sum) {
 		return id, fmt.Errorf(`%w: its checksum does not match; if you have edited the file, remove the entry "checksum"`, errNoIdentity)
 	}
 	if id.NodeID != nodeID {

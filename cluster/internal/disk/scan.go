@@ -36,7 +36,7 @@ func (d *Disk) Scan(visit func(command []byte)) (s Scanned, err error) {
 	snap, snapErr := d.Snapshots.Newest()
 	first, firstErr := d.Log.inner.FirstIndex()
 	last, lastErr := d.Log.inner.LastIndex()
-	if err := errors.Join(snapErr, firstErr, lastErr); err != nil || last == 0 && snap.Index == 0 {
+	if err := errors.Join(snapErr, firstErr, lastErr); err != nil || (last == 0 && snap.Index == 0) {
 		return Scanned{IsEmpty: true}, err
 	}
 	d.Log.setSpan(logSpan{first, last})

@@ -41,7 +41,7 @@ func (s *Snapshots) stateFile(id string) string {
 // noteCorruption records that a snapshot is corrupt, and returns the given error. Only errors about the
 // newest snapshot are recorded. An older snapshot may be unreadable simply because it has just been removed.
 func (s *Snapshots) noteCorruption(id string, corruption *CorruptError) error {
-	if newest, err := s.Newest(); err == nil && newest.ID != id || system.IsOutOfResources(corruption) {
+	if newest, err := s.Newest(); (err == nil && newest.ID != id) || system.IsOutOfResources(corruption) {
 		return corruption
 	}
 	s.mu.Lock()

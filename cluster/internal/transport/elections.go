@@ -156,7 +156,7 @@ func isBroken(err error) bool {
 		err = d.Cause()
 	}
 	var failed *net.OpError
-	return errors.Is(err, io.EOF) || errors.As(err, &failed) && failed.Op != "dial" && !errors.Is(err, os.ErrDeadlineExceeded)
+	return errors.Is(err, io.EOF) || (errors.As(err, &failed) && failed.Op != "dial" && !errors.Is(err, os.ErrDeadlineExceeded))
 }
 
 // Campaign makes Raft start an election at once, as after a leadership

@@ -190,7 +190,7 @@ func (t *Transport) replaceLeader(ctx context.Context, lost raft.ServerID, term 
 		switch {
 		case len(granted) <= len(voters)/2 || t.hasRival(term+1):
 			wonAt = time.Time{}
-		case !slices.ContainsFunc(voters, isMissing) || !wonAt.IsZero() && time.Since(wonAt) >= t.pollInterval():
+		case !slices.ContainsFunc(voters, isMissing) || (!wonAt.IsZero() && time.Since(wonAt) >= t.pollInterval()):
 			t.failover.candidacy.Store(&candidacy{term: term + 1, beganAt: time.Now(), isCampaigning: true})
 			t.Campaign()
 			return
@@ -256,7 +256,7 @@ func (t *Transport) admitCandidate(rpc raft.RPC) error {
 	case *raft.RequestPreVoteRequest:
 		last, err := t.disk.LastEntry()
 		logOrder := disk.Position{Term: r.LastLogTerm, Index: r.LastLogIndex}.Compare(last)
-		isBetter := err == nil && (logOrder > 0 || logOrder == 0 && raft.ServerID(r.ID) < t.conf.LocalID)
+		isBetter := err == nil && (logOrder > 0 || (logOrder == 0 && raft.ServerID(r.ID) < t.conf.LocalID))
 		own := t.failover.candidacy.Load()
 		if own != nil && own.term == r.Term && time.Since(own.beganAt) < t.conf.ElectionTimeout/2 && (own.isCampaigning || !isBetter) {
 			return errBetterCandidate

@@ -187,7 +187,7 @@ func (f *Followers) firstNeededIndex(members []raft.Server) (first uint64) {
 	defer f.mu.Unlock()
 	for _, m := range members {
 		r := f.getLocked(m.ID)
-		if r.snapshotIndex == 0 || !r.isLoading && time.Since(r.lastContact) > followerLogRetention {
+		if r.snapshotIndex == 0 || (!r.isLoading && time.Since(r.lastContact) > followerLogRetention) {
 			continue
 		}
 		if index := max(r.snapshotIndex, r.lastIndex); first == 0 || index < first {
@@ -201,7 +201,7 @@ func (f *Followers) firstNeededIndex(members []raft.Server) (first uint64) {
 func (f *Followers) noteStored(id raft.ServerID, term uint64, last disk.Position) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if r := f.getLocked(id); term > r.storedTerm || term == r.storedTerm && last.Index > r.stored.Index {
+	if r := f.getLocked(id); term > r.storedTerm || (term == r.storedTerm && last.Index > r.stored.Index) {
 		r.stored, r.storedTerm = last, term
 	}
 }

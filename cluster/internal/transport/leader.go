@@ -66,7 +66,7 @@ func (t *Transport) announcedLeader() (leader announcement, ok bool) {
 	}
 	// Raft may be blocked even if its term is current: it stores its vote after it stores the term.
 	term := t.raft.CurrentTerm()
-	return *last, last.term > term || last.term == term && t.disk.Times().IsWriting
+	return *last, last.term > term || (last.term == term && t.disk.Times().IsWriting)
 }
 
 // Leader returns the ID and node port of the leader, or empty strings if this node knows of none.

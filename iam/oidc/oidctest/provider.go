@@ -239,7 +239,7 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 		p.reply(w, http.StatusBadRequest, map[string]string{"error": "authorization_pending"})
 		return
 	case grant == nil || grant.Get("client_id") != form.Get("client_id") ||
-		form.Has("code") && grant.Get("code_challenge") != challenge(form.Get("code_verifier")):
+		(form.Has("code") && grant.Get("code_challenge") != challenge(form.Get("code_verifier"))):
 		p.reply(w, http.StatusBadRequest, map[string]string{"error": "invalid_grant"})
 		return
 	}

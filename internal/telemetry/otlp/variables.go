@@ -74,7 +74,7 @@ func checkEndpoint(name string) error {
 	u, err := url.Parse(variable(name))
 	// The SDK drops a URL's password. But one with an unescaped "/", "?" or "#" is parsed as a part of the address,
 	// which export errors quote.
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || strings.Contains(u.Path+u.RawQuery+u.Fragment, "@") {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Hostname() == "" || strings.Contains(u.Path+u.RawQuery+u.Fragment, "@") {
 		return fmt.Errorf("%s must be an http or https URL, such as http://collector:4318", name)
 	}
 	return nil

@@ -159,7 +159,7 @@ func (c *listCase) verify(text string) error {
 	listed := map[string]listResult{}
 	for _, r := range output.Results {
 		_, isRepeated := listed[r.ID]
-		if _, isKnown := c.checks[r.ID]; isRepeated || !isKnown && r.ID != tuple.Wildcard || r.Outcome == "denied" {
+		if _, isKnown := c.checks[r.ID]; isRepeated || (!isKnown && r.ID != tuple.Wildcard) || r.Outcome == "denied" {
 			return fmt.Errorf("%s is repeated, unknown or denied", r.ID)
 		}
 		listed[r.ID] = r
@@ -190,7 +190,7 @@ func (c *listCase) verify(text string) error {
 		return nil
 	}
 	// One omitted wildcard can stand for several conditional subjects.
-	if _, isOfSubjects := c.checks[unknownID]; output.Omitted > omitted || output.Omitted < omitted && (!isOfSubjects || output.Omitted == 0) {
+	if _, isOfSubjects := c.checks[unknownID]; output.Omitted > omitted || (output.Omitted < omitted && (!isOfSubjects || output.Omitted == 0)) {
 		return fmt.Errorf("got %d omitted results, want %d", output.Omitted, omitted)
 	}
 	slices.Sort(missing)
@@ -264,7 +264,7 @@ func randomLists(t *testing.T, admin *client.Client, r *rand.Rand, tenant string
 			c.checks[candidates[i]] = result
 		}
 		// Skip the case if all checks fail, because the server may then reject the whole request as invalid.
-		if failed := c.count("error"); failed < len(candidates) && failed+c.count("conditional") > 0 || c.hasException("denied") {
+		if failed := c.count("error"); (failed < len(candidates) && failed+c.count("conditional") > 0) || c.hasException("denied") {
 			cases = append(cases, c)
 		}
 	}

@@ -43,7 +43,7 @@ func TestGateways_PassOnTheDecisionAndTheSubject(t *testing.T) {
 		addr := g.start(t, s.authAddr, backend)
 		want := func(status int, subject, line string, headers ...string) {
 			t.Helper()
-			if got := send(addr, timeout, line, headers...); got.status != status || status == http.StatusOK && got.body != subject {
+			if got := send(addr, timeout, line, headers...); got.status != status || (status == http.StatusOK && got.body != subject) {
 				t.Errorf("%s %q: got %v, want %d and the subject %q", line, headers, got, status, subject)
 			}
 		}

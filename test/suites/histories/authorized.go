@@ -64,7 +64,7 @@ func (v *verifier) unauthorizedWrites() []string {
 			}
 			w := writes[key][i]
 			mayPrecede := func(other *write) bool {
-				return other != w && (other.outcome == done && other.rev == r.rev || other.outcome == unknown && other.call < w.ret)
+				return other != w && ((other.outcome == done && other.rev == r.rev) || (other.outcome == unknown && other.call < w.ret))
 			}
 			if !w.permission.isAllowed(state[key.Object.ID]) && !slices.ContainsFunc(writes[key], mayPrecede) {
 				out = append(out, fmt.Sprintf("client %d set %s at revision %d without the permission %s", w.client, key.Object, r.rev, w.permission))

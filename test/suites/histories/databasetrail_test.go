@@ -100,7 +100,7 @@ func (v *verifier) wrongRequestIDs(trail []*pb.AuditRecord) []string {
 			out = append(out, fmt.Sprintf("%s takes effect at revision %d and again at %d", id, recordedAt[id], r.GetRevision()))
 		case w == nil:
 			out = append(out, fmt.Sprintf("no client has sent %s", id))
-		case w.outcome == rejected || w.outcome == done && w.rev != r.GetRevision():
+		case w.outcome == rejected || (w.outcome == done && w.rev != r.GetRevision()):
 			out = append(out, fmt.Sprintf("%s takes effect at revision %d, but its client knows it as %v at %d", id, r.GetRevision(), w.outcome, w.rev))
 		}
 		recordedAt[id] = r.GetRevision()

@@ -115,7 +115,7 @@ func interruptDeletion(s *databaseSite, victim *node) {
 			return err
 		}))
 		t.Logf("retry %d has deleted %d tuples", attempt+1, listed)
-		if uint64(listed) != last.GetDeletedCount() || listed >= writes*perWrite || attempt == 1 && listed > 0 || last.GetKeptCount() != 1 {
+		if uint64(listed) != last.GetDeletedCount() || listed >= writes*perWrite || (attempt == 1 && listed > 0) || last.GetKeptCount() != 1 {
 			t.Errorf("retry %d: got %d tuples and %v, want all that remain, except the ban", attempt+1, listed, last)
 		}
 	}

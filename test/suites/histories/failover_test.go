@@ -54,7 +54,7 @@ func (p plan) loseLeaders(t *testing.T, sig syscall.Signal, length time.Duration
 	}
 	var out failoverResults
 	end := time.Now().Add(length)
-	for len(out) < 3 || len(out) < 50 && time.Now().Before(end) {
+	for len(out) < 3 || (len(out) < 50 && time.Now().Before(end)) {
 		l, err := r.loseLeader(ctx, sig)
 		if err != nil {
 			t.Fatalf("loss %d: %v\n%s", len(out)+1, err, r.cluster.logs())

@@ -135,7 +135,7 @@ func selectFaults(c *cluster, names ...string) []fault { return c.supportedFault
 // s supports, except those marked byNameOnly.
 func (s setup) supportedFaults(names []string) []fault {
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
-		if len(names) == 0 && f.byNameOnly || len(names) > 0 && !slices.Contains(names, f.name) {
+		if (len(names) == 0 && f.byNameOnly) || (len(names) > 0 && !slices.Contains(names, f.name)) {
 			return true
 		}
 		return f.possible != nil && !f.possible(s)

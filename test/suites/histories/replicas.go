@@ -56,7 +56,7 @@ func (c *client) queryReplica(ctx context.Context, home *node) {
 	// A second snapshot is legitimate in two cases: the history retention is short, or a member was removed.
 	// Removing a member makes all replicas reload.
 	resumes := c.cluster.retention == 0 && !c.cluster.hasRemoved.Load()
-	if s := r.Status(); s.Lost > 0 || resumes && snapshots.extra.Load() > 0 {
+	if s := r.Status(); s.Lost > 0 || (resumes && snapshots.extra.Load() > 0) {
 		c.history.violation("replica from %s has received %d more snapshots: %+v", home.name(), snapshots.extra.Load(), s)
 	}
 }

@@ -100,7 +100,7 @@ func (v *verifier) unordered() []string {
 
 // explains reports whether w could be the write that set a tuple to the content c at revision rev.
 func (w *write) explains(key tuple.Key, c content, rev uint64) bool {
-	if w.outcome == rejected || w.outcome == done && w.rev != rev {
+	if w.outcome == rejected || (w.outcome == done && w.rev != rev) {
 		return false
 	}
 	return slices.ContainsFunc(w.updates, func(u update) bool { return u.key == key && u.content == c })
@@ -237,7 +237,7 @@ func (v *verifier) olderThanAcknowledged() []string {
 				newest = byEnd[next]
 			}
 		}
-		if t.rev < newest.rev || t.isWrite && newest.isWrite && t.rev == newest.rev {
+		if t.rev < newest.rev || (t.isWrite && newest.isWrite && t.rev == newest.rev) {
 			out = append(out, fmt.Sprintf("a %s on %s, %v after the start, is at revision %d, but a %s on %s %v earlier was at %d",
 				t.kind, t.node, time.Duration(t.call), t.rev, newest.kind, newest.node, time.Duration(t.call-newest.ret), newest.rev))
 		}
@@ -250,7 +250,7 @@ func (v *verifier) olderThanAcknowledged() []string {
 func (v *verifier) wrongLevel() []string {
 	var out []string
 	check := func(kind string, l level, tokenRev uint64, b operation) {
-		if l == exactly && b.rev != tokenRev || l == atLeast && b.rev < tokenRev {
+		if (l == exactly && b.rev != tokenRev) || (l == atLeast && b.rev < tokenRev) {
 			out = append(out, fmt.Sprintf("%s on %s %v %d is at revision %d", kind, b.node, l, tokenRev, b.rev))
 		}
 	}
@@ -292,7 +292,7 @@ func (v *verifier) tooStale() []string {
 		}
 	}
 	for _, a := range v.history.checks {
-		if a.level == anyLevel || a.stale > 0 && a.level == atLeast {
+		if a.level == anyLevel || (a.stale > 0 && a.level == atLeast) {
 			check("check", a.operation, cmp.Or(a.stale, maxStale))
 		}
 	}

@@ -283,7 +283,7 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 			continue
 		}
 		rev, err := revisionOf(reply.GetConsistencyToken())
-		if err != nil || rev < t.rev || len(changes) > 0 && rev == t.rev {
+		if err != nil || rev < t.rev || (len(changes) > 0 && rev == t.rev) {
 			c.history.violation("watcher %s: on %s revision %d follows %d: %v", f.name, n.name(), rev, t.rev, err)
 			return errors.New("out of order")
 		}

@@ -31,7 +31,7 @@ func TestReasons_AreNotLiterals(t *testing.T) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			if lit, ok := n.(*ast.BasicLit); ok && lit.Kind == token.STRING {
 				text, _ := strconv.Unquote(lit.Value)
-				if apierr.Reason(text).IsKnown() || isStrict && upperSnakeCase.MatchString(text) {
+				if apierr.Reason(text).IsKnown() || (isStrict && upperSnakeCase.MatchString(text)) {
 					t.Errorf("%s: got the literal %s, want a constant from proto/apierr/table.go", f.line(lit), lit.Value)
 				}
 			}

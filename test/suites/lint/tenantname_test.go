@@ -26,7 +26,7 @@ func TestTenantNames_AreInterpretedInOnePlace(t *testing.T) {
 			literal, isLiteral := call.Args[1].(*ast.BasicLit)
 			constant, isConstant := call.Args[1].(*ast.SelectorExpr)
 			isPrefix := isLiteral && (literal.Value == `"_"` || strings.HasPrefix(literal.Value, `"_restoring`))
-			if isPrefix || isConstant && constant.Sel.Name == "RestoringPrefix" {
+			if isPrefix || (isConstant && constant.Sel.Name == "RestoringPrefix") {
 				t.Errorf("%s looks at how the name of a tenant begins; use tenantname.Name", f.line(call))
 			}
 			return true

@@ -124,7 +124,7 @@ func TestRouting_SendsEachTenantToOneNode(t *testing.T) {
 	// Only the failed node's tenants move to other nodes, and they move back when it recovers.
 	s.nodes[0].Kill()
 	for _, tenant := range tenants {
-		if got := r.nodeOfCheck(tenant); got == "n1" || home[tenant] != "n1" && got != home[tenant] {
+		if got := r.nodeOfCheck(tenant); got == "n1" || (home[tenant] != "n1" && got != home[tenant]) {
 			t.Errorf("without n1, %s has moved from %s to %s", tenant, home[tenant], got)
 		}
 	}

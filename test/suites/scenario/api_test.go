@@ -92,7 +92,7 @@ func serve(t *testing.T, s *guard.Server) *grpc.ClientConn {
 func (a *api) Skips(d *datadriven.TestData) bool {
 	a.unsupported = a.unsupported || d.HasArg("unchecked")
 	limited := d.HasArg("depth") || d.HasArg("reads") || d.HasArg("contextual")
-	return a.unsupported || limited || d.Cmd == "check" && subjectSet.MatchString(d.Input)
+	return a.unsupported || limited || (d.Cmd == "check" && subjectSet.MatchString(d.Input))
 }
 
 // SetTime sets the clock of node and service.

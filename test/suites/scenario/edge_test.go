@@ -217,7 +217,7 @@ func TestOracle_Edges(t *testing.T) {
 			for _, permission := range permissions {
 				harness.NoError(t, a.compareWithOracle(complete, w, q, permission))
 				err := a.compareWithOracle(partial, w, q, permission)
-				if isListed := slices.Contains(listed, permission); isListed && err != nil || !isListed && !isNotServedByEdge(err) {
+				if isListed := slices.Contains(listed, permission); (isListed && err != nil) || (!isListed && !isNotServedByEdge(err)) {
 					t.Errorf("%s on the edge that copies %v: got the error %v", permission, listed, err)
 				}
 			}

@@ -164,7 +164,7 @@ func baselineTable(r *bench.Report) table {
 		t.add(operationText(c), numfmt.Thousands(c.Callers), c.Figure.String(),
 			format(c.Before), format(c.After), changeText(c), noiseText(c), c.Verdict.String())
 		t.paint("verdict", verdictStyles[c.Verdict])
-		hasEchoChanged = hasEchoChanged || c.Op.IsEcho() && (c.Verdict == bench.Better || c.Verdict == bench.Worse)
+		hasEchoChanged = hasEchoChanged || (c.Op.IsEcho() && (c.Verdict == bench.Better || c.Verdict == bench.Worse))
 	}
 	if hasEchoChanged {
 		t.note("The echo has changed, although it decides nothing. So look for a cause in the machine, the network or gRPC.")

@@ -132,7 +132,7 @@ func (b *benchRun) measureAndPrint(ctx context.Context, baseline *bench.Report) 
 // uses reports whether op is measured, alone or as part of a mix.
 func (b *benchRun) uses(op bench.Op) bool {
 	ops := b.options.ops
-	return slices.Contains(ops, string(op)) || slices.Contains(ops, string(bench.Mixed)) && b.mix.Has(op)
+	return slices.Contains(ops, string(op)) || (slices.Contains(ops, string(bench.Mixed)) && b.mix.Has(op))
 }
 
 // dial connects to all addresses.

@@ -75,7 +75,7 @@ func MayHoldPassword(f *pflag.Flag, value string) bool {
 	isURL := strings.Contains(value, "://") || strings.ContainsAny(value, "@=")
 	takesURL := f.Name == "database" || f.Name == "source-database-url"
 	mayGetURL := strings.HasPrefix(f.Name, "database-") || f.Name == "source-database-url-file"
-	return takesURL && !isBlank(value) || mayGetURL && isURL
+	return (takesURL && !isBlank(value)) || (mayGetURL && isURL)
 }
 
 // ValueErrorText returns a user-friendly message for an error from parsing a value of the flag f. It rewords

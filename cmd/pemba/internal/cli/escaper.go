@@ -59,7 +59,7 @@ func (e *Escaper) showsColor() bool {
 	if e.stdio == nil || e.stdio.JSON || os.Getenv("NO_COLOR") != "" {
 		return false
 	}
-	return forcesColor("FORCE_COLOR") || forcesColor("CLICOLOR_FORCE") || e.terminal != nil && os.Getenv("TERM") != "dumb"
+	return forcesColor("FORCE_COLOR") || forcesColor("CLICOLOR_FORCE") || (e.terminal != nil && os.Getenv("TERM") != "dumb")
 }
 
 func forcesColor(variable string) bool {

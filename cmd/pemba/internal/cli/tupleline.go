@@ -25,7 +25,7 @@ func ParseTupleLine(line string) (tuple.Tuple, error) {
 		Expires *string `json:"expire_time"`
 	}
 	err := decoder.Decode(&j)
-	if j.Caveat != nil && *j.Caveat == "" || j.Expires != nil && *j.Expires == "" {
+	if (j.Caveat != nil && *j.Caveat == "") || (j.Expires != nil && *j.Expires == "") {
 		return tuple.Tuple{}, fmt.Errorf("tuple %q: a caveat or an expiry is empty; give a value, or omit the field", line)
 	}
 	if err == nil && decoder.More() {

@@ -115,7 +115,7 @@ func (c *Config) decode(data []byte) (lines positions, err error) {
 		return lines, c.errorAt(next.Line, errors.New("the file has more than one YAML document"))
 	}
 	for queue := root.Content; len(queue) > 0; queue = append(queue[1:], queue[0].Content...) {
-		if node := queue[0]; node.Tag == "!!null" || len(node.Content) == 0 && strings.TrimSpace(node.Value) == "" {
+		if node := queue[0]; node.Tag == "!!null" || (len(node.Content) == 0 && strings.TrimSpace(node.Value) == "") {
 			return lines, c.errorAt(node.Line, errors.New("a value is empty; fill it in, or remove its key"))
 		}
 	}

@@ -176,10 +176,10 @@ func (c *Config) originalRequest(sub *http.Request) (*request, error) {
 	isWebSocket := false
 	for name, values := range sub.Header {
 		folded := foldName(name)
-		if folded == "upgrade" && (len(values) > 1 || values[0] != "" && !strings.EqualFold(values[0], "websocket")) {
+		if folded == "upgrade" && (len(values) > 1 || (values[0] != "" && !strings.EqualFold(values[0], "websocket"))) {
 			return nil, errors.New("the request upgrades to a protocol other than WebSocket; the gateway must remove such an Upgrade header")
 		}
-		isWebSocket = isWebSocket || folded == "upgrade" && values[0] != "" || strings.HasPrefix(folded, "sec-websocket-")
+		isWebSocket = isWebSocket || (folded == "upgrade" && values[0] != "") || strings.HasPrefix(folded, "sec-websocket-")
 		if slices.Contains(overrideHeaders, strings.TrimPrefix(folded, "x-")) {
 			return nil, fmt.Errorf("the header %s overrides the method or the URL", folded)
 		}

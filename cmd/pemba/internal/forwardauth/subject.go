@@ -49,7 +49,7 @@ func (j *JWTConfig) compile() error {
 	j.SubjectClaim = cmp.Or(j.SubjectClaim, "sub")
 	j.issuer = oidc.TrustedIssuer{Issuer: j.Issuer, KeySetURL: j.JWKSURL, AllowPlaintext: j.AllowPlaintext, Audience: j.Audience}
 	switch {
-	case j.Issuer == "" || j.Audience == "" && !j.AllowMissingAudience:
+	case j.Issuer == "" || (j.Audience == "" && !j.AllowMissingAudience):
 		return errors.New("subject.jwt needs an issuer and an audience; for tokens without an audience, set client_ids and allow_missing_audience: true")
 	case !claimSyntax.MatchString(j.SubjectClaim) || strings.HasPrefix(j.SubjectClaim, claimPrefix):
 		return fmt.Errorf("subject.jwt.subject_claim %q: expected the name of a claim, such as oid", j.SubjectClaim)
@@ -168,7 +168,7 @@ func (c *Config) identityIn(claims *oidc.Claims) identity {
 func verifiedClaim(claims *oidc.Claims, name string) any {
 	value, err := claims.Lookup(name)
 	isVerified, _ := claims.Lookup(name + "_verified") // Such a name never causes an error.
-	if err != nil || strings.HasSuffix(strings.ToLower(name), "email") && isVerified != true {
+	if err != nil || (strings.HasSuffix(strings.ToLower(name), "email") && isVerified != true) {
 		return nil
 	}
 	return value

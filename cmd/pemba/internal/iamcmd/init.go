@@ -102,7 +102,7 @@ func createOwner(stdio *cli.IO, file string, bits int, create func(publicKey str
 // removes the key file, unless the server may have registered the key in this attempt or an earlier one.
 func (f *keyFile) handleFailure(err error) error {
 	remote, isRemote := errors.AsType[*cli.RemoteError](err)
-	mayHaveSucceeded := f.existed || isRemote && remote.MayHaveApplied || errors.Is(err, context.Canceled)
+	mayHaveSucceeded := f.existed || (isRemote && remote.MayHaveApplied) || errors.Is(err, context.Canceled)
 	if mayHaveSucceeded && failover.Reason(err) != apierr.IAMAlreadyInitialized {
 		return &cli.HintError{Err: err, OnSignal: true,
 			Hint: fmt.Sprintf("the outcome is unknown; rerun the same command, which continues with the key in %s", f.name)}

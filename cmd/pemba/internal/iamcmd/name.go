@@ -68,7 +68,7 @@ func (r resolver) commandLine(cmd *cobra.Command, takes arguments, args []string
 func (r resolver) role(text string) (string, error) {
 	// Permissions and most predefined roles contain a dot, which custom role names never do. The primitive
 	// roles have no dot, so they are checked by name.
-	if slices.Contains(primitiveRoles, text) || strings.Contains(text, ".") && !strings.Contains(text, "/") {
+	if slices.Contains(primitiveRoles, text) || (strings.Contains(text, ".") && !strings.Contains(text, "/")) {
 		return text, nil
 	}
 	return r.single(iam.RoleKind, "role", text)
@@ -79,7 +79,7 @@ func (r resolver) role(text string) (string, error) {
 func (r resolver) single(kind, short, text string) (string, error) {
 	typ, name, _ := strings.Cut(text, ":")
 	isUser := typ == string(iam.UserAccount) || typ == string(iam.FederatedUser)
-	if subjectKinds[typ] == kind || kind == iam.UserKind && isUser {
+	if subjectKinds[typ] == kind || (kind == iam.UserKind && isUser) {
 		return r.id(subjectKinds[typ], name)
 	}
 	prefix, name, hasPrefix := strings.Cut(text, "/")

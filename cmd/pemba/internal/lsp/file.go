@@ -205,7 +205,7 @@ func mayHaveSchemaKey(content string) bool {
 		if strings.Contains(line, "schema") && (line[0] != ' ' || !isTopLevelUnindented) {
 			return true
 		}
-		isTopLevelUnindented = isTopLevelUnindented || 'a' <= line[0] && line[0] <= 'z'
+		isTopLevelUnindented = isTopLevelUnindented || ('a' <= line[0] && line[0] <= 'z')
 	}
 	return false
 }
@@ -215,7 +215,7 @@ func (f *file) findYAMLParts() parts {
 		return parts{}
 	}
 	inline, path, invalid := validationfile.FindSchema(f.name, []byte(f.content))
-	hasKey := inline != nil || path != nil || invalid != nil && schemaKey.MatchString(f.content)
+	hasKey := inline != nil || path != nil || (invalid != nil && schemaKey.MatchString(f.content))
 	if !hasKey || !validationMarker.MatchString(f.content) {
 		return parts{}
 	}

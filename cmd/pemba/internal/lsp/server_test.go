@@ -84,7 +84,7 @@ func (e *editor) probe(method, name string, offset int) {
 		for _, s := range symbols {
 			// A name in YAML may be written with escapes.
 			got := strings.Trim(e.textAt(name, s.SelectionRange), "`")
-			if got != s.Name && !strings.Contains(got, `\`) || !strings.Contains(e.textAt(name, s.Range), got) {
+			if (got != s.Name && !strings.Contains(got, `\`)) || !strings.Contains(e.textAt(name, s.Range), got) {
 				e.t.Fatalf("got the symbol %v at the text %q of %q", s, got, content)
 			}
 		}

@@ -85,7 +85,7 @@ func (r *testRun) validate(ctx context.Context, options validationfile.Options, 
 	if invalid, ok := errors.AsType[*validationfile.Error](err); ok {
 		// Skip errors in an inline schema, which are reported elsewhere. They can be recognized because other
 		// errors have no column.
-		if !isInline || invalid.Name == root.name && invalid.Column == 0 {
+		if !isInline || (invalid.Name == root.name && invalid.Column == 0) {
 			r.add(protocol.DiagnosticSeverityError, invalid)
 		}
 		return nil

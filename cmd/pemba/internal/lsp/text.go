@@ -49,7 +49,7 @@ func newText(content, breaks string) *text {
 	t := &text{content: content, lines: make([]span, 0, strings.Count(content, "\n")+1), marks: make([][3]int, 1)}
 	start := 0
 	for i := 0; i < len(content); {
-		if c := content[i]; '\r' < c && c < utf8.RuneSelf || c == '\t' {
+		if c := content[i]; ('\r' < c && c < utf8.RuneSelf) || c == '\t' {
 			i++
 			continue
 		}

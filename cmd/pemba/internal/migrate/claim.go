@@ -25,7 +25,7 @@ func sourceID(prefix, addr string) string {
 // are interchangeable, which lets a server's address change between runs. This is safe because the tenant is
 // named after its OpenFGA store ID, which is globally unique.
 func isSameSource(a, b string) bool {
-	return a == b || strings.HasPrefix(a, openFGAPrefix) && strings.HasPrefix(b, openFGAPrefix)
+	return a == b || (strings.HasPrefix(a, openFGAPrefix) && strings.HasPrefix(b, openFGAPrefix))
 }
 
 // A claim is a fencing token that a migration stores in a tenant as its run ID. The cluster rejects migration

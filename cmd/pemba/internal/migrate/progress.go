@@ -48,7 +48,7 @@ func (c *counters) report(ctx context.Context, reporter Reporter) {
 	var lastAt time.Time
 	for wait.Sleep(ctx, progressInterval) {
 		p := Progress{Pending: c.pending.Load(), TuplesRead: c.tuplesRead.Load(), ChangesRead: c.changesRead.Load(), Written: c.written.Load()}
-		if !c.isFollowing.Load() || p != last && time.Since(lastAt) >= followProgressInterval {
+		if !c.isFollowing.Load() || (p != last && time.Since(lastAt) >= followProgressInterval) {
 			reporter.Progress(p)
 			last, lastAt = p, time.Now()
 		}

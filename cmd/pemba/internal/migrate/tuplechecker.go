@@ -133,7 +133,7 @@ func (m checkedModel) allowsBySubjectType(t tuple.Tuple) bool {
 	for _, r := range m.restrictions(t) {
 		hasSubject = hasSubject || matchesSubject(r, t.Subject)
 		isPlain := r.Relation == "" && !r.Wildcard
-		hasCondition = hasCondition || r.Type == t.Subject.Type && r.Caveat == t.Caveat && (t.Caveat != "" || isPlain)
+		hasCondition = hasCondition || (r.Type == t.Subject.Type && r.Caveat == t.Caveat && (t.Caveat != "" || isPlain))
 	}
 	return hasSubject && hasCondition
 }

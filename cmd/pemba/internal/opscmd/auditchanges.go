@@ -111,7 +111,7 @@ func describeChange(tenant, key string) string {
 	}
 	for kind, description := range table {
 		id, hasPrefix := strings.CutPrefix(key, kind)
-		if !hasPrefix || id != "" && !strings.HasSuffix(kind, "/") {
+		if !hasPrefix || (id != "" && !strings.HasSuffix(kind, "/")) {
 			continue
 		}
 		if kind == "sync/" {

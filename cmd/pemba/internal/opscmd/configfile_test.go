@@ -37,7 +37,7 @@ func TestConfig_NamesTheLineOfAnError(t *testing.T) {
 		cmd := &cobra.Command{}
 		addNodeFlags(cmd)
 		err := applyConfig(cmd.Flags(), flagSources{}, file)
-		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret")) {
+		if (want == "" && err != nil) || (want != "" && (err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret"))) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
 	}

@@ -71,7 +71,7 @@ its directory.`,
   pemba config update --dir cluster --add pemba4.example.com,pemba5.example.com`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			hasOneAction := renew && len(add) == 0 || !renew && len(add) > 0
+			hasOneAction := (renew && len(add) == 0) || (!renew && len(add) > 0)
 			if dir == "" || !hasOneAction {
 				return cli.UsageError(cmd, "--dir is required, and either --renew or --add")
 			}

@@ -76,7 +76,7 @@ func (r *rollout) check(ctx context.Context, out io.Writer) error {
 	}
 	before, oldSum, exists := parseRolloutState(r.from)
 	change := podChange{kept: min(before, after), after: after, shrinks: after < before, restarts: oldSum != newSum}
-	if !exists || change.kept == 0 || !change.shrinks && !change.restarts {
+	if !exists || change.kept == 0 || (!change.shrinks && !change.restarts) {
 		cli.Println(out, cli.Good.Text("the change needs no check"))
 		return nil
 	}

@@ -161,7 +161,7 @@ func (r *run) each(n int, isPaced bool, grace time.Duration, do func(i int)) (ca
 			r.awaitTurn()
 			r.OnProgress(i)
 		}
-		if r.ctx.Err() != nil || r.stop.Err() != nil && time.Since(start) >= grace {
+		if r.ctx.Err() != nil || (r.stop.Err() != nil && time.Since(start) >= grace) {
 			return i
 		}
 		calls.Go(func() {
