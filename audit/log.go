@@ -510,7 +510,12 @@ func (l *log) find(at uint64, newest bool) (found *segment, hasSkipped bool) {
 		found.blocks = extendBlocks(found.blocks, found.data)
 	}
 	return &segment{
-		after: found.after, until: min(found.until, complete), last: found.last, data: found.data, blocks: slices.Clone(found.blocks), size: found.size,
+		after:  found.after,
+		until:  min(found.until, complete),
+		last:   found.last,
+		data:   found.data,
+		blocks: slices.Clone(found.blocks),
+		size:   found.size,
 	}, hasSkipped
 }
 

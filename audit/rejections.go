@@ -67,8 +67,16 @@ type rejectionKey struct {
 
 func (r *Rejection) key() rejectionKey {
 	return rejectionKey{
-		kind: r.Kind, incarnation: r.Incarnation, caller: r.Caller, tenant: r.Tenant, event: string(r.Event),
-		address: r.Address, method: r.Method, code: r.Code, reason: r.Reason, detail: r.Detail,
+		kind:        r.Kind,
+		incarnation: r.Incarnation,
+		caller:      r.Caller,
+		tenant:      r.Tenant,
+		event:       string(r.Event),
+		address:     r.Address,
+		method:      r.Method,
+		code:        r.Code,
+		reason:      r.Reason,
+		detail:      r.Detail,
 	}
 }
 
@@ -168,8 +176,20 @@ func (r *CallRecorder) Add(c *Rejection, now time.Time) {
 		return
 	}
 	record := Record{
-		Kind: c.Kind, Time: now, Tenant: c.Tenant, Incarnation: c.Incarnation, Caller: c.Caller, Address: c.Address, Event: c.Event,
-		Node: r.options.Node, Method: c.Method, Code: c.Code, Reason: c.Reason, Message: c.Message, Count: 1, CorrelationID: c.CorrelationID,
+		Kind:          c.Kind,
+		Time:          now,
+		Tenant:        c.Tenant,
+		Incarnation:   c.Incarnation,
+		Caller:        c.Caller,
+		Address:       c.Address,
+		Event:         c.Event,
+		Node:          r.options.Node,
+		Method:        c.Method,
+		Code:          c.Code,
+		Reason:        c.Reason,
+		Message:       c.Message,
+		Count:         1,
+		CorrelationID: c.CorrelationID,
 		Organizations: readersOf(c.Event),
 	}
 	r.write(record)
@@ -223,8 +243,12 @@ func (r *CallRecorder) summaryFor(c *Rejection, source sender) *Rejection {
 //   - The tenant is reserved. Its readers expect records in a specific format.
 func summaryOf(c *Rejection, source sender) *Rejection {
 	summary := &Rejection{
-		Call: Call{Caller: source.name}, Kind: Rejected, Address: source.address,
-		Code: c.Code, Reason: summaryReason, Message: "more calls than can be recorded one by one",
+		Call:    Call{Caller: source.name},
+		Kind:    Rejected,
+		Address: source.address,
+		Code:    c.Code,
+		Reason:  summaryReason,
+		Message: "more calls than can be recorded one by one",
 	}
 	if c.sender().name != "" && c.Incarnation != 0 && !tenantname.Name(c.Tenant).IsReserved() {
 		summary.Tenant = c.Tenant

@@ -209,11 +209,19 @@ func auditError(ctx context.Context, err error) *Error {
 	case errors.Is(err, audit.ErrPosition):
 		// Do not quote the position in the error, because the caller may be allowed to see only its encrypted
 		// form.
-		return &Error{Reason: apierr.InvalidField, Field: "cursor", Message: audit.ErrPosition.Error(),
-			Fix: "use the value from an earlier response with the same order"}
+		return &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "cursor",
+			Message: audit.ErrPosition.Error(),
+			Fix:     "use the value from an earlier response with the same order",
+		}
 	case errors.Is(err, audit.ErrFilling):
-		return &Error{Reason: apierr.NodeNotReady, Detail: apierr.CaseAuditTrailIncomplete,
-			Message: err.Error(), Fix: "ask another node, or try again in a minute"}
+		return &Error{
+			Reason:  apierr.NodeNotReady,
+			Detail:  apierr.CaseAuditTrailIncomplete,
+			Message: err.Error(),
+			Fix:     "ask another node, or try again in a minute",
+		}
 	case errors.Is(err, commitlog.ErrNoTrail):
 		return &Error{Reason: apierr.FeatureNotEnabled, Detail: apierr.Case("audit_trail"), Message: err.Error(), Fix: "start it with a data directory"}
 	case ctx.Err() != nil:

@@ -286,8 +286,11 @@ func (w *authorizedWrite) recordChecks(ctx context.Context) {
 
 // notAllowed returns the error for precondition i, whose check was denied or conditional.
 func notAllowed(i int, c *WriteCheck, a Result) *Error {
-	e := &Error{Reason: apierr.NotAllowed, Field: fmt.Sprintf("preconditions[%d]", i),
-		Value: tuple.Key{Object: c.Object, Relation: c.Permission, Subject: c.Subject}.String()}
+	e := &Error{
+		Reason: apierr.NotAllowed,
+		Field:  fmt.Sprintf("preconditions[%d]", i),
+		Value:  tuple.Key{Object: c.Object, Relation: c.Permission, Subject: c.Subject}.String(),
+	}
 	subject, object := truncate(c.Subject.String()), truncate(c.Object.String())
 	if a.Decision == Conditional {
 		e.Message = fmt.Sprintf("whether %s has the permission %s on %s depends on missing caveat context", subject, c.Permission, object)
@@ -299,13 +302,20 @@ func notAllowed(i int, c *WriteCheck, a Result) *Error {
 }
 
 func tooManyFacts() *Error {
-	return &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitName("write_facts"),
+	return &Error{
+		Reason:  apierr.RequestTooLarge,
+		Detail:  apierr.LimitName("write_facts"),
 		Message: fmt.Sprintf("the write and the facts that justify its checks exceed %d bytes or %d facts", store.MaxCommandBytes, store.MaxFacts),
-		Fix:     "send fewer updates or checks, or reduce the number of groups and objects under the permission's exclusions and .all()"}
+		Fix:     "send fewer updates or checks, or reduce the number of groups and objects under the permission's exclusions and .all()",
+	}
 }
 
 func checksUnsupported() *Error {
-	return &Error{Reason: apierr.InvalidRequest, Detail: apierr.Case("invalid_write"), Field: "preconditions",
+	return &Error{
+		Reason:  apierr.InvalidRequest,
+		Detail:  apierr.Case("invalid_write"),
+		Field:   "preconditions",
 		Message: `this operation does not support the precondition "allowed"`,
-		Fix:     "use it in a single Write of the native API"}
+		Fix:     "use it in a single Write of the native API",
+	}
 }

@@ -172,9 +172,15 @@ func schemaError(err error) *Error {
 	for i, e := range errs {
 		all[i] = e.Error()
 	}
-	return &Error{Reason: apierr.InvalidSchema, Field: "schema", Value: first.Word,
-		Message: strings.Join(all, "; "), Fix: "correct the schema; \"pemba validate\" checks it without a server", Err: err,
-		Metadata: map[string]string{"line": fmt.Sprint(first.Line), "column": fmt.Sprint(first.Column), "hint": first.Hint}}
+	return &Error{
+		Reason:   apierr.InvalidSchema,
+		Field:    "schema",
+		Value:    first.Word,
+		Message:  strings.Join(all, "; "),
+		Fix:      "correct the schema; \"pemba validate\" checks it without a server",
+		Err:      err,
+		Metadata: map[string]string{"line": fmt.Sprint(first.Line), "column": fmt.Sprint(first.Column), "hint": first.Hint},
+	}
 }
 
 // CompileStored checks that text compiles as a stored schema of v's tenant. It applies no memory limit.
@@ -225,8 +231,13 @@ func rejectingAbove(limit int64, owner work.Owner, reserve reserveFunc) reserveF
 		if bytes <= limit {
 			return reserve(bytes)
 		}
-		return &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitName("schema_memory"), Limit: limit, Field: "schema",
+		return &Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitName("schema_memory"),
+			Limit:   limit,
+			Field:   "schema",
 			Message: fmt.Sprintf("compiling this schema may take %d MiB, and a schema of %s may take %d MiB", bytes>>20+1, owner, limit>>20),
-			Fix:     "use fewer relations, partials, arrows or regular expressions, or raise --memory-limit, of which one schema may take a 64th"}
+			Fix:     "use fewer relations, partials, arrows or regular expressions, or raise --memory-limit, of which one schema may take a 64th",
+		}
 	}
 }

@@ -139,8 +139,11 @@ func (tn *Tenant) checkAge(ctx context.Context) error {
 }
 
 func (s *Service) stale(limit time.Duration) *Error {
-	return &Error{Reason: apierr.NodeStale,
-		Message: fmt.Sprintf("this node has had no contact with %s for more than %v", s.opts.Upstream.Name, limit), Fix: "try another node"}
+	return &Error{
+		Reason:  apierr.NodeStale,
+		Message: fmt.Sprintf("this node has had no contact with %s for more than %v", s.opts.Upstream.Name, limit),
+		Fix:     "try another node",
+	}
 }
 
 // freshFor returns how much longer this node stays fresh without contact with a leader. It returns
@@ -150,8 +153,11 @@ func (l *openLog) freshFor() time.Duration {
 }
 
 func notReady() *Error {
-	return &Error{Reason: apierr.NodeNotReady,
-		Message: "this node is still catching up, its disk is full, or its clock is wrong", Fix: "try another node, or try again later"}
+	return &Error{
+		Reason:  apierr.NodeNotReady,
+		Message: "this node is still catching up, its disk is full, or its clock is wrong",
+		Fix:     "try another node, or try again later",
+	}
 }
 
 // catchUp waits until the store includes every write that was acknowledged before
@@ -251,8 +257,13 @@ func (tn *Tenant) awaitToken(ctx context.Context, p consistencytoken.Position, f
 func (l *openLog) checkCluster(p consistencytoken.Position, field, token string) error {
 	switch digest, incarnation := l.clusterIncarnation(); {
 	case p.Cluster != digest:
-		return &Error{Reason: apierr.ClusterMismatch, Field: field, Value: token,
-			Message: "the token belongs to another cluster or tenant, or is from before a restore", Fix: "use a token of this tenant in this cluster"}
+		return &Error{
+			Reason:  apierr.ClusterMismatch,
+			Field:   field,
+			Value:   token,
+			Message: "the token belongs to another cluster or tenant, or is from before a restore",
+			Fix:     "use a token of this tenant in this cluster",
+		}
 	case p.Incarnation != incarnation && !l.Store().Contains(p.Cluster, p.Incarnation, p.Revision):
 		return oldIncarnation(field, token)
 	}
@@ -275,18 +286,33 @@ func (tn *Tenant) checkTenant(p consistencytoken.Position, field, token string) 
 }
 
 func malformedToken(field, token string) *Error {
-	return &Error{Reason: apierr.InvalidConsistencyToken, Field: field, Value: token,
-		Message: "this is not a consistency token", Fix: "send the token exactly as you received it"}
+	return &Error{
+		Reason:  apierr.InvalidConsistencyToken,
+		Field:   field,
+		Value:   token,
+		Message: "this is not a consistency token",
+		Fix:     "send the token exactly as you received it",
+	}
 }
 
 func oldIncarnation(field, token string) *Error {
-	return &Error{Reason: apierr.ClusterRestored, Field: field, Value: token,
-		Message: "the token is from before this cluster was recovered", Fix: "read again and use the token of that response"}
+	return &Error{
+		Reason:  apierr.ClusterRestored,
+		Field:   field,
+		Value:   token,
+		Message: "the token is from before this cluster was recovered",
+		Fix:     "read again and use the token of that response",
+	}
 }
 
 func otherTenant(field, token string) *Error {
-	return &Error{Reason: apierr.TenantMismatch, Field: field, Value: token,
-		Message: "the token belongs to another tenant, or to one that was deleted and created again", Fix: "use a token of this tenant"}
+	return &Error{
+		Reason:  apierr.TenantMismatch,
+		Field:   field,
+		Value:   token,
+		Message: "the token belongs to another tenant, or to one that was deleted and created again",
+		Fix:     "use a token of this tenant",
+	}
 }
 
 // An issuedToken caches the text of a tenant's most recent consistency token. Queries that read the same

@@ -76,8 +76,13 @@ func newConstraintChange(old Constraints, requested *Constraints) (constraintCha
 		return constraintChange{old, old}, nil
 	}
 	if err := requested.CheckSize(); err != nil {
-		return constraintChange{}, &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitName("constraints"), Field: "constraints",
-			Message: err.Error(), Fix: `combine invariants of one type with "+"`}
+		return constraintChange{}, &Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitName("constraints"),
+			Field:   "constraints",
+			Message: err.Error(),
+			Fix:     `combine invariants of one type with "+"`,
+		}
 	}
 	return constraintChange{old, requested.Normalized()}, nil
 }
@@ -139,7 +144,9 @@ func brokenConstraint(results []ConstraintResult) *Error {
 	}
 	r := results[i]
 	e := &Error{
-		Reason: apierr.SchemaBreaksConstraint, Field: "schema", Fix: howToChangeConstraints,
+		Reason:   apierr.SchemaBreaksConstraint,
+		Field:    "schema",
+		Fix:      howToChangeConstraints,
 		Message:  fmt.Sprintf(`the schema does not keep the constraint "%s": %s`, shorten(r.Constraint), shorten(r.Outcome())),
 		Metadata: map[string]string{"constraint": shorten(r.Constraint)},
 	}
@@ -170,7 +177,8 @@ func checkSingle(ctx context.Context, t *task, v store.View, single store.Single
 	}
 	relation := found[0].Object.Type + "#" + found[0].Relation
 	e := &Error{
-		Reason: apierr.SchemaBreaksConstraint, Field: "constraints.single_relations",
+		Reason:   apierr.SchemaBreaksConstraint,
+		Field:    "constraints.single_relations",
 		Message:  relation + " cannot become single, because an object has two tuples in it, or one with a userset, a wildcard or an expiry",
 		Fix:      "delete the extra tuples first, including expired ones",
 		Metadata: map[string]string{"constraint": "single " + relation},
@@ -196,7 +204,8 @@ func checkAcyclic(ctx context.Context, t *task, v store.View, single store.Singl
 	}
 	relation := found.Object.Type + "#" + found.Relation
 	e := &Error{
-		Reason: apierr.SchemaBreaksConstraint, Field: "constraints.acyclic_relations",
+		Reason:   apierr.SchemaBreaksConstraint,
+		Field:    "constraints.acyclic_relations",
 		Message:  relation + " cannot become acyclic, because an object leads back to itself",
 		Fix:      "delete or replace one of its tuples first",
 		Metadata: map[string]string{"constraint": "acyclic " + relation},

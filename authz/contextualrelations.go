@@ -27,8 +27,14 @@ type ContextualRelations []string
 // tuples for the given subject.
 func (relations ContextualRelations) verify(g *graph.Graph, v store.View, subject tuple.Subject) error {
 	if len(relations) > maxContextualRelations {
-		return &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount, Limit: maxContextualRelations, Field: "contextual_relations",
-			Message: fmt.Sprintf("the request names %d contextual relations", len(relations)), Fix: fmt.Sprintf("name at most %d", maxContextualRelations)}
+		return &Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitItemCount,
+			Limit:   maxContextualRelations,
+			Field:   "contextual_relations",
+			Message: fmt.Sprintf("the request names %d contextual relations", len(relations)),
+			Fix:     fmt.Sprintf("name at most %d", maxContextualRelations),
+		}
 	}
 	for _, name := range relations {
 		if err := contextualRelation(name).verify(g, v, subject); err != nil {
@@ -88,6 +94,12 @@ func (c contextualRelation) requireUnstored(v store.View, subject tuple.Subject)
 }
 
 func (c contextualRelation) rejection(problem, fix string) *Error {
-	return &Error{Reason: apierr.InvalidState, Detail: apierr.Case("contextual_relation_not_allowed"), Field: "contextual_relations", Value: string(c),
-		Message: fmt.Sprintf("the tuples of %.200q come only with queries, but %s", string(c), problem), Fix: fix}
+	return &Error{
+		Reason:  apierr.InvalidState,
+		Detail:  apierr.Case("contextual_relation_not_allowed"),
+		Field:   "contextual_relations",
+		Value:   string(c),
+		Message: fmt.Sprintf("the tuples of %.200q come only with queries, but %s", string(c), problem),
+		Fix:     fix,
+	}
 }

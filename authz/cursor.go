@@ -177,8 +177,12 @@ func cursorError(reason apierr.Reason, text, message, fix string) *Error {
 // cursor returns the text of a cursor that continues at position.
 func (p *page) cursor(position []byte) string {
 	c := cursor.Cursor{
-		Query: p.query, Incarnation: p.history.incarnation, Tenant: p.view.Incarnation(), Revision: p.view.Revision(),
-		Now: p.now, Position: position,
+		Query:       p.query,
+		Incarnation: p.history.incarnation,
+		Tenant:      p.view.Incarnation(),
+		Revision:    p.view.Revision(),
+		Now:         p.now,
+		Position:    position,
 	}
 	if p.mac == nil {
 		p.mac = cursor.NewMAC(p.tenant.log.Store().Secret())

@@ -118,8 +118,12 @@ func (tn *Tenant) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 			return d.withProgress(withoutMatches(ctx, err))
 		}
 	}
-	return &Error{Reason: apierr.WriteConflict, Field: "filter", Message: "tuples that match the filter keep being written; nothing was deleted",
-		Fix: "try again later"}
+	return &Error{
+		Reason:  apierr.WriteConflict,
+		Field:   "filter",
+		Message: "tuples that match the filter keep being written; nothing was deleted",
+		Fix:     "try again later",
+	}
 }
 
 // filterTooBroad returns the error for a deletion whose filter is broad and has not been confirmed.
@@ -289,9 +293,14 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 		return nil, managed.withBanLinkWarning(d.reading.page.graph, rejected.underField("filter"))
 	}
 	if d.request.Strict && counted > d.remaining {
-		return nil, &Error{Reason: apierr.DeletionTooLarge, Detail: apierr.LimitMatchingTuples, Field: "limit",
+		return nil, &Error{
+			Reason:   apierr.DeletionTooLarge,
+			Detail:   apierr.LimitMatchingTuples,
+			Field:    "limit",
 			Metadata: map[string]string{"limit": fmt.Sprint(d.remaining)},
-			Message:  fmt.Sprintf("the filter matches more than %d tuples; nothing was deleted", d.remaining), Fix: "raise the limit, or allow a partial deletion"}
+			Message:  fmt.Sprintf("the filter matches more than %d tuples; nothing was deleted", d.remaining),
+			Fix:      "raise the limit, or allow a partial deletion",
+		}
 	}
 	g := d.reading.page.graph
 	if isAtomic := matches <= maxAtomicDeletes && size <= d.maxBytes && counted <= d.remaining; !isAtomic {
@@ -336,10 +345,14 @@ func (d *deleter) requireSplittable(ctx context.Context) error {
 			return err
 		}
 		if isAffected {
-			return &Error{Reason: apierr.DeletionTooLarge, Detail: apierr.LimitName("atomic_deletion"), Field: fmt.Sprintf("preconditions[%d]", i),
+			return &Error{
+				Reason:   apierr.DeletionTooLarge,
+				Detail:   apierr.LimitName("atomic_deletion"),
+				Field:    fmt.Sprintf("preconditions[%d]", i),
 				Message:  "the deletion needs several writes, and would delete a tuple that this precondition requires; nothing was deleted",
 				Fix:      "use a narrower filter or a limit, or require a tuple that the filter does not match",
-				Metadata: map[string]string{"limit": fmt.Sprint(len(d.batch))}}
+				Metadata: map[string]string{"limit": fmt.Sprint(len(d.batch))},
+			}
 		}
 	}
 	return nil

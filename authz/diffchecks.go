@@ -66,8 +66,14 @@ func (s Schemas) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksDi
 		var results [2]BatchItemResult
 		for j, g := range [...]*graph.Graph{ev.graph, compiled.graph} {
 			results[j].Result, err = g.Check(ctx, ev.view, &graph.Query{
-				Object: q.Object, Permission: q.Permission, Subjects: []tuple.Subject{q.Subject},
-				Context: q.Context, Contextual: r.Contextual[i], Now: ev.Time, Limits: tn.service.opts.Limits, Scheduler: t,
+				Object:     q.Object,
+				Permission: q.Permission,
+				Subjects:   []tuple.Subject{q.Subject},
+				Context:    q.Context,
+				Contextual: r.Contextual[i],
+				Now:        ev.Time,
+				Limits:     tn.service.opts.Limits,
+				Scheduler:  t,
 			})
 			if err != nil {
 				e := queryErrorFor(ctx, err)

@@ -106,8 +106,14 @@ func internal(err error) *Error {
 
 // fieldError converts a validation error about one field to an *Error.
 func fieldError(e *tuple.FieldError) *Error {
-	return &Error{Reason: apierr.InvalidField, Field: e.Field, Value: e.Value,
-		Message: fmt.Sprintf("%s %q is not valid", e.Field, truncate(e.Value)), Fix: e.Hint, Err: e}
+	return &Error{
+		Reason:  apierr.InvalidField,
+		Field:   e.Field,
+		Value:   e.Value,
+		Message: fmt.Sprintf("%s %q is not valid", e.Field, truncate(e.Value)),
+		Fix:     e.Hint,
+		Err:     e,
+	}
 }
 
 // maxQuotedBytes limits the length of a value that an error message quotes.
@@ -165,8 +171,12 @@ func queryError(err error) *Error {
 	case errors.As(err, &limit):
 		return limitError(limit)
 	case errors.As(err, &cycle):
-		return &Error{Reason: apierr.NegativeCycle, Message: "a cycle passes through an exclusion or .all(); only callers with the read scope may see its objects",
-			Fix: "a permission must not depend on its own negation; remove the cycle from the tuples", Err: err}
+		return &Error{
+			Reason:  apierr.NegativeCycle,
+			Message: "a cycle passes through an exclusion or .all(); only callers with the read scope may see its objects",
+			Fix:     "a permission must not depend on its own negation; remove the cycle from the tuples",
+			Err:     err,
+		}
 	}
 	return contextError(err)
 }
@@ -181,21 +191,37 @@ func unknownError(e *schema.UnknownNameError) *Error {
 	if fix == "" {
 		fix = "use a name from the schema, or add it there"
 	}
-	return &Error{Reason: reason, Field: e.Field, Value: e.Value,
-		Message: e.Problem(), Fix: fix, Err: e}
+	return &Error{
+		Reason:  reason,
+		Field:   e.Field,
+		Value:   e.Value,
+		Message: e.Problem(),
+		Fix:     fix,
+		Err:     e,
+	}
 }
 
 // caveatError converts the error of a caveat, which either got an invalid context value or failed.
 func caveatError(e *graph.CaveatError) *Error {
 	var field *tuple.FieldError
 	if errors.As(e.Err, &field) {
-		return &Error{Reason: apierr.InvalidContext, Field: "context", Value: field.Value,
-			Message: fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, truncate(field.Value)), Fix: field.Hint,
-			Metadata: map[string]string{"caveat": e.Caveat}, Err: e}
+		return &Error{
+			Reason:   apierr.InvalidContext,
+			Field:    "context",
+			Value:    field.Value,
+			Message:  fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, truncate(field.Value)),
+			Fix:      field.Hint,
+			Metadata: map[string]string{"caveat": e.Caveat},
+			Err:      e,
+		}
 	}
-	out := &Error{Reason: apierr.CaveatError, Message: fmt.Sprintf("caveat %s: %v", e.Caveat, e.Err),
+	out := &Error{
+		Reason:   apierr.CaveatError,
+		Message:  fmt.Sprintf("caveat %s: %v", e.Caveat, e.Err),
 		Fix:      "the caveat expression fails with these values; correct the expression or the context",
-		Metadata: map[string]string{"caveat": e.Caveat}, Err: e}
+		Metadata: map[string]string{"caveat": e.Caveat},
+		Err:      e,
+	}
 	switch {
 	case errors.As(e.Err, new(*graph.StoredContextError)):
 		out.Fix = "the caveat has changed since the tuple was written; write the tuple again with a context that fits"
@@ -223,9 +249,14 @@ var graphLimits = map[graph.LimitKind]struct {
 // limitError converts the error of a query that exceeded an evaluation limit to an *Error.
 func limitError(e *graph.LimitError) *Error {
 	limit := graphLimits[e.Limit]
-	out := &Error{Reason: limit.reason, Detail: limit.name, Message: e.Error(),
-		Fix: "the check follows too many tuples; look for a long chain or a relation with very many tuples behind this object", Err: e,
-		Metadata: map[string]string{"limit": fmt.Sprint(e.Max)}}
+	out := &Error{
+		Reason:   limit.reason,
+		Detail:   limit.name,
+		Message:  e.Error(),
+		Fix:      "the check follows too many tuples; look for a long chain or a relation with very many tuples behind this object",
+		Err:      e,
+		Metadata: map[string]string{"limit": fmt.Sprint(e.Max)},
+	}
 	switch e.Limit {
 	case graph.LimitDepth:
 		out.Fix = "look for a long chain of tuples behind this object, or start all nodes with a higher --max-depth"
@@ -250,8 +281,14 @@ func tupleError(err error) *Error {
 		if fix == "" {
 			fix = "change the tuple or the schema"
 		}
-		e := &Error{Reason: apierr.SchemaViolation, Field: rejected.Field, Value: rejected.Value,
-			Message: rejected.Problem(), Fix: fix, Err: err}
+		e := &Error{
+			Reason:  apierr.SchemaViolation,
+			Field:   rejected.Field,
+			Value:   rejected.Value,
+			Message: rejected.Problem(),
+			Fix:     fix,
+			Err:     err,
+		}
 		if rejected.Kind == schema.NotSingle {
 			e.Reason, e.Detail = apierr.ConstraintViolation, apierr.Case("single_relation")
 		} else if rejected.Kind == schema.NotAcyclic {
@@ -280,8 +317,12 @@ func contextError(err error) *Error {
 	case errors.Is(err, work.ErrExpensive):
 		return errExpensive
 	case errors.Is(err, context.DeadlineExceeded):
-		return &Error{Reason: apierr.DeadlineExceeded, Message: "the deadline was exceeded before the request finished",
-			Fix: "use a longer deadline", Err: err}
+		return &Error{
+			Reason:  apierr.DeadlineExceeded,
+			Message: "the deadline was exceeded before the request finished",
+			Fix:     "use a longer deadline",
+			Err:     err,
+		}
 	case errors.Is(err, context.Canceled):
 		return &Error{Reason: apierr.Canceled, Message: "the client canceled the request", Err: err}
 	}
@@ -293,8 +334,12 @@ func nodeError(err error) *Error {
 	is := func(target error) bool { return errors.Is(err, target) }
 	switch {
 	case is(commitlog.ErrUnknownOutcome):
-		return &Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown",
-			Fix: "retry it with the same request ID", Err: err}
+		return &Error{
+			Reason:  apierr.UnknownOutcome,
+			Message: "the outcome of the write is unknown",
+			Fix:     "retry it with the same request ID",
+			Err:     err,
+		}
 	case is(clock.ErrWrong):
 		return &Error{Reason: apierr.NodeNotReady, Message: clock.ErrWrong.Error(), Fix: "try another node", Err: err}
 	case is(store.ErrDropped):
@@ -302,35 +347,66 @@ func nodeError(err error) *Error {
 	case is(commitlog.ErrDiskHangs):
 		return &Error{Reason: apierr.NodeNotReady, Message: "this node cannot follow the leader because its disk hangs", Fix: "try another node", Err: err}
 	case is(commitlog.ErrNotLeader):
-		return &Error{Reason: apierr.NoLeader, Message: "the cluster has no leader at the moment",
-			Fix: "try again later", Err: err}
+		return &Error{
+			Reason:  apierr.NoLeader,
+			Message: "the cluster has no leader at the moment",
+			Fix:     "try again later",
+			Err:     err,
+		}
 	case is(commitlog.ErrNoDatabase):
 		return &Error{Reason: apierr.DatabaseUnavailable, Message: "the database is not available at the moment", Fix: "try again later", Err: err}
 	case is(commitlog.ErrNoCluster):
-		return &Error{Reason: apierr.NoLeader, Message: "this edge cannot reach its cluster, so it cannot catch up to the requested revision",
-			Fix: "try again later, or use the consistency mode any", Err: err}
+		return &Error{
+			Reason:  apierr.NoLeader,
+			Message: "this edge cannot reach its cluster, so it cannot catch up to the requested revision",
+			Fix:     "try again later, or use the consistency mode any",
+			Err:     err,
+		}
 	case is(commitlog.ErrNotReplicated):
 		return NotServedByEdge("an edge answers only queries about the tuples that it copies")
 	case is(commitlog.ErrCorrupt):
-		return &Error{Reason: apierr.TenantCorrupt, Message: "the stored data of this tenant cannot be read",
-			Fix: "ask the operator to check the node's log", Err: err}
+		return &Error{
+			Reason:  apierr.TenantCorrupt,
+			Message: "the stored data of this tenant cannot be read",
+			Fix:     "ask the operator to check the node's log",
+			Err:     err,
+		}
 	case is(commitlog.ErrInsufficientMemory):
-		return &Error{Reason: apierr.Overloaded, Message: "this node does not have enough memory to load the tenant right now, because other requests are using it",
-			Fix: "try again later", RetryDelay: time.Second, Err: err}
+		return &Error{
+			Reason:     apierr.Overloaded,
+			Message:    "this node does not have enough memory to load the tenant right now, because other requests are using it",
+			Fix:        "try again later",
+			RetryDelay: time.Second,
+			Err:        err,
+		}
 	case is(commitlog.ErrEvicted):
 		return &Error{Reason: apierr.NodeNotReady, Message: "this node has evicted the tenant to free memory for others", Fix: "try again", Err: err}
 	case is(commitlog.ErrLevel):
-		return &Error{Reason: apierr.FeatureLevelTooLow, Message: "not every member of the cluster supports this yet",
-			Fix: "upgrade all members", Err: err}
+		return &Error{
+			Reason:  apierr.FeatureLevelTooLow,
+			Message: "not every member of the cluster supports this yet",
+			Fix:     "upgrade all members",
+			Err:     err,
+		}
 	case is(commitlog.ErrOverloaded):
 		return writesOverloaded(err)
 	case is(commitlog.ErrTooLarge):
-		return &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitName("write_size"), Limit: store.MaxCommandBytes, Field: "updates",
+		return &Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitName("write_size"),
+			Limit:   store.MaxCommandBytes,
+			Field:   "updates",
 			Message: fmt.Sprintf("the write is larger than %d bytes", store.MaxCommandBytes),
-			Fix:     "send fewer or smaller tuples at a time", Err: err}
+			Fix:     "send fewer or smaller tuples at a time",
+			Err:     err,
+		}
 	case is(commitlog.ErrDiskFull):
-		return &Error{Reason: apierr.DiskFull, Message: "the write was rejected because a node's disk is almost full",
-			Fix: "free up space on the data directory's disk", Err: err}
+		return &Error{
+			Reason:  apierr.DiskFull,
+			Message: "the write was rejected because a node's disk is almost full",
+			Fix:     "free up space on the data directory's disk",
+			Err:     err,
+		}
 	case is(commitlog.ErrStoreFull):
 		e := &Error{Reason: apierr.CapacityExceeded, Message: "the cluster's memory is almost full", Fix: "delete data, or raise --memory-limit", Err: err}
 		if full, ok := errors.AsType[*commitlog.StoreFullError](err); ok {
@@ -342,8 +418,12 @@ func nodeError(err error) *Error {
 		}
 		return e
 	case is(commitlog.ErrFuture):
-		return &Error{Reason: apierr.ConsistencyTokenInFuture, Message: "the token is ahead of the cluster",
-			Fix: "use a token from this cluster", Err: err}
+		return &Error{
+			Reason:  apierr.ConsistencyTokenInFuture,
+			Message: "the token is ahead of the cluster",
+			Fix:     "use a token from this cluster",
+			Err:     err,
+		}
 	case is(commitlog.ErrClosed), is(commitlog.ErrFailed):
 		return &Error{Reason: apierr.NodeShuttingDown, Message: "this node is shutting down", Fix: "try another node", Err: err}
 	}
@@ -362,8 +442,12 @@ func (tn *Tenant) viewError(err error) *Error {
 		e.Err = err
 		return e
 	case errors.Is(err, store.ErrHorizon):
-		return &Error{Reason: apierr.ConsistencyTokenExpired, Message: "the token's revision is no longer readable",
-			Fix: "read with a newer token or another consistency mode", Err: err}
+		return &Error{
+			Reason:  apierr.ConsistencyTokenExpired,
+			Message: "the token's revision is no longer readable",
+			Fix:     "read with a newer token or another consistency mode",
+			Err:     err,
+		}
 	}
 	return internal(err)
 }
@@ -372,8 +456,13 @@ func (tn *Tenant) viewError(err error) *Error {
 // error shows the final name instead of the temporary one.
 func unknownTenant(name string) *Error {
 	name = tenantname.Name(name).Final()
-	return &Error{Reason: apierr.TenantNotFound, Field: "tenant", Value: name,
-		Message: fmt.Sprintf("there is no tenant %q", truncate(name)), Fix: "use an existing tenant; \"pemba whoami\" shows which ones the caller may use"}
+	return &Error{
+		Reason:  apierr.TenantNotFound,
+		Field:   "tenant",
+		Value:   name,
+		Message: fmt.Sprintf("there is no tenant %q", truncate(name)),
+		Fix:     "use an existing tenant; \"pemba whoami\" shows which ones the caller may use",
+	}
 }
 
 // writesOverloaded converts commitlog.ErrOverloaded to an *Error. If this node rejected the write, the result
@@ -384,6 +473,11 @@ func writesOverloaded(err error) *Error {
 		e.Err = err
 		return e
 	}
-	return &Error{Reason: apierr.Overloaded, Message: "this tenant or organization has used its share of the leader's budget " + commitlog.QueueBudgetName,
-		Fix: "send fewer writes at a time and try again", Metadata: map[string]string{"budget": commitlog.QueueBudgetName}, Err: err}
+	return &Error{
+		Reason:   apierr.Overloaded,
+		Message:  "this tenant or organization has used its share of the leader's budget " + commitlog.QueueBudgetName,
+		Fix:      "send fewer writes at a time and try again",
+		Metadata: map[string]string{"budget": commitlog.QueueBudgetName},
+		Err:      err,
+	}
 }

@@ -201,8 +201,14 @@ func (ev *Evaluator) trace(ctx context.Context, t *task, q *Query, contextual []
 		return Result{}, nil, err
 	}
 	e, err := ev.graph.Explain(ctx, ev.view, &graph.Query{
-		Object: q.Object, Permission: q.Permission, Subjects: append([]tuple.Subject{q.Subject}, q.Implied...),
-		Context: q.Context, Contextual: contextual, Now: ev.Time, Limits: ev.service.opts.Limits, Scheduler: t,
+		Object:     q.Object,
+		Permission: q.Permission,
+		Subjects:   append([]tuple.Subject{q.Subject}, q.Implied...),
+		Context:    q.Context,
+		Contextual: contextual,
+		Now:        ev.Time,
+		Limits:     ev.service.opts.Limits,
+		Scheduler:  t,
 	})
 	if err != nil {
 		return Result{}, nil, queryErrorFor(ctx, err)

@@ -211,8 +211,14 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	q := graph.Query{
-		Object: r.Object, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: now, Limits: tn.service.opts.Limits, Scheduler: t,
+		Object:     r.Object,
+		Permission: r.Permission,
+		Subjects:   append([]tuple.Subject{r.Subject}, r.Implied...),
+		Context:    r.Context,
+		Contextual: r.Contextual,
+		Now:        now,
+		Limits:     tn.service.opts.Limits,
+		Scheduler:  t,
 	}
 	why, err := reason.Explain(ctx, g, v, &q)
 	// A failed check can still be explained if it has a root step. Its error is reported below.

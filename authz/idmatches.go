@@ -49,8 +49,12 @@ type idMatches struct {
 func newIDMatches(query string, limit int) (*idMatches, error) {
 	words := strings.Fields(foldCase(query))
 	if len(words) > maxQueryWords {
-		return nil, &Error{Reason: apierr.InvalidField, Field: "query", Message: fmt.Sprintf("the query has %d words", len(words)),
-			Fix: fmt.Sprintf("use at most %d", maxQueryWords)}
+		return nil, &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "query",
+			Message: fmt.Sprintf("the query has %d words", len(words)),
+			Fix:     fmt.Sprintf("use at most %d", maxQueryWords),
+		}
 	}
 	if len(words) == 0 {
 		words = []string{""}

@@ -86,8 +86,12 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 		override := graph.Override{Tuple: u.Tuple, Effect: graph.EffectWrite}
 		switch _, exists := liveTuple(v, override.Key(), now); {
 		case u.Op == Replace:
-			return nil, &Error{Reason: apierr.InvalidField, Field: fmt.Sprintf("updates[%d].operation", i),
-				Message: "a replacement has no preview", Fix: "send the new tuple, and deletions of the others"}
+			return nil, &Error{
+				Reason:  apierr.InvalidField,
+				Field:   fmt.Sprintf("updates[%d].operation", i),
+				Message: "a replacement has no preview",
+				Fix:     "send the new tuple, and deletions of the others",
+			}
 		case u.Op == Create && exists:
 			return nil, outcomeError(store.Outcome{Code: store.CodeAlreadyExists, Index: i, Detail: override.Key().String()}, &store.Command{})
 		case u.Op == Delete:
@@ -137,8 +141,13 @@ func privateMember(text string, graphs ...*graph.Graph) (impact.Member, error) {
 		return d != nil && d.Relation(name) != nil && g.Schema().IsPrivate(d.Relation(name))
 	}
 	if text != "" && !slices.ContainsFunc(graphs, hasIt) {
-		return impact.Member{}, &Error{Reason: apierr.InvalidField, Field: "private_permission", Value: truncate(text),
-			Message: "the schema has no such private permission", Fix: `name one as TYPE#NAME, such as "document#_edit_access"`}
+		return impact.Member{}, &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "private_permission",
+			Value:   truncate(text),
+			Message: "the schema has no such private permission",
+			Fix:     `name one as TYPE#NAME, such as "document#_edit_access"`,
+		}
 	}
 	return impact.Member{Type: typ, Name: name}, nil
 }

@@ -62,8 +62,14 @@ func (i *Import) record(sequence uint64) []byte {
 // value is nil.
 func (i *Import) recordCommand(value []byte, pre ...store.Precondition) store.Command {
 	return store.Command{
-		Kind: store.KindWrite, Tenant: i.tenant.name.stored, Incarnation: i.incarnation, Actor: i.by.Name, Address: i.by.Address, Reason: i.by.Reason,
-		Records: []store.RecordUpdate{{Key: i.key, Value: value, Delete: value == nil}}, Preconditions: pre,
+		Kind:          store.KindWrite,
+		Tenant:        i.tenant.name.stored,
+		Incarnation:   i.incarnation,
+		Actor:         i.by.Name,
+		Address:       i.by.Address,
+		Reason:        i.by.Reason,
+		Records:       []store.RecordUpdate{{Key: i.key, Value: value, Delete: value == nil}},
+		Preconditions: pre,
 		// Mark the command as a revocation, so that a full store accepts it. An import that only revokes
 		// access, such as a list of bans, must still be able to record its progress.
 		Revokes: true,
@@ -93,9 +99,14 @@ func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
 		cleanup.Preconditions = append(cleanup.Preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: key, Value: value})
 	}
 	if unfinished >= maxImports && i.resumable {
-		return &Error{Reason: apierr.LimitExceeded, Detail: apierr.LimitName("unfinished_imports"), Limit: maxImports, Field: "import_id",
+		return &Error{
+			Reason:  apierr.LimitExceeded,
+			Detail:  apierr.LimitName("unfinished_imports"),
+			Limit:   maxImports,
+			Field:   "import_id",
 			Message: fmt.Sprintf("this tenant has %d unfinished imports, which is the limit", unfinished),
-			Fix:     fmt.Sprintf("finish some of them; an import is forgotten %d days after its last batch", int(importTTL.Hours()/24))}
+			Fix:     fmt.Sprintf("finish some of them; an import is forgotten %d days after its last batch", int(importTTL.Hours()/24)),
+		}
 	}
 	if len(cleanup.Records) > 0 {
 		// Ignore errors. A later import will try again.

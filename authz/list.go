@@ -111,8 +111,15 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	}
 	l.limit, l.include = r.Limit, r.Include
 	q := graph.ObjectsQuery{
-		Type: r.Type, Permission: r.Permission, Subjects: []tuple.Subject{r.Subject},
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: tn.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
+		Type:       r.Type,
+		Permission: r.Permission,
+		Subjects:   []tuple.Subject{r.Subject},
+		Context:    r.Context,
+		Contextual: r.Contextual,
+		Now:        l.Time,
+		Limits:     tn.service.opts.Limits,
+		Scheduler:  l.task,
+		Prefix:     r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip, q.Choices = skip, l.choices
@@ -142,9 +149,19 @@ func (tn *Tenant) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	}
 	l.limit, l.include = r.Limit, r.Include
 	q := graph.SubjectsQuery{
-		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation,
-		Exceptions: true, AttachExceptions: !r.Include.Denied, OmitsConditional: !r.Include.Conditional,
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: tn.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
+		Object:           r.Object,
+		Permission:       r.Permission,
+		Type:             r.Type,
+		Relation:         r.Relation,
+		Exceptions:       true,
+		AttachExceptions: !r.Include.Denied,
+		OmitsConditional: !r.Include.Conditional,
+		Context:          r.Context,
+		Contextual:       r.Contextual,
+		Now:              l.Time,
+		Limits:           tn.service.opts.Limits,
+		Scheduler:        l.task,
+		Prefix:           r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip, q.Choices = skip, l.choices
@@ -184,8 +201,14 @@ func (tn *Tenant) list(ctx context.Context, model ModelSelector, c Consistency, 
 		return nil, err
 	}
 	return &List{
-		Token: origin.Token, Time: p.now, page: p, position: p.offset, choices: graph.Choices(p.position),
-		origin: origin, entry: entry, task: &task{scheduler: tn.service.scheduler},
+		Token:    origin.Token,
+		Time:     p.now,
+		page:     p,
+		position: p.offset,
+		choices:  graph.Choices(p.position),
+		origin:   origin,
+		entry:    entry,
+		task:     &task{scheduler: tn.service.scheduler},
 	}, nil
 }
 

@@ -81,7 +81,13 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 
 	// Resume a paused walk of this list, if there is one.
 	key := listKey{
-		log: p.tenant.log.Source, query: p.query, graph: p.graph, incarnation: p.view.Incarnation(), revision: p.view.Revision(), now: p.now, choices: l.choices,
+		log:         p.tenant.log.Source,
+		query:       p.query,
+		graph:       p.graph,
+		incarnation: p.view.Incarnation(),
+		revision:    p.view.Revision(),
+		now:         p.now,
+		choices:     l.choices,
 	}
 	pageTask := l.task
 	if w := paused.take(key, l.position); w != nil {

@@ -55,9 +55,13 @@ func (f SyncFence) addTo(c *store.Command) {
 
 // fencedError returns the error for a write by the named sync that has an outdated or invalid fence.
 func fencedError(name string) *Error {
-	return &Error{Reason: apierr.SyncFenced, Field: "sync_fence", Value: name,
+	return &Error{
+		Reason:  apierr.SyncFenced,
+		Field:   "sync_fence",
+		Value:   name,
 		Message: fmt.Sprintf("this write is not the next one of the current registration of the sync %q", truncate(name)),
-		Fix:     "register again and compare all tuples"}
+		Fix:     "register again and compare all tuples",
+	}
 }
 
 // managers maps each of a tenant's managed shapes to the sync that manages it. It is the raw value of
@@ -130,10 +134,13 @@ func (m managers) requireUnmanaged(u *Update) *Error {
 	if name == "" {
 		return nil
 	}
-	return &Error{Reason: apierr.ManagedRelation, Value: u.Tuple.Key().String(),
+	return &Error{
+		Reason:   apierr.ManagedRelation,
+		Value:    u.Tuple.Key().String(),
 		Message:  fmt.Sprintf("the sync %q manages %s", name, shape),
 		Fix:      fmt.Sprintf(`change the database that it copies; in an emergency, "pemba sync release %s" allows other writes`, name),
-		Metadata: map[string]string{"sync": name, "shape": shape}}
+		Metadata: map[string]string{"sync": name, "shape": shape},
+	}
 }
 
 // banLinkWarning returns the start of any advice that could make the user delete the database row of a synced
@@ -208,8 +215,12 @@ func requireWriter(v store.View, c *store.Command, writer string) error {
 		var rejected *Error
 		switch {
 		case writer != "" && u.Op == Replace:
-			rejected = &Error{Reason: apierr.InvalidRequest, Detail: apierr.Case("invalid_write"),
-				Message: "a sync cannot replace tuples", Fix: "delete and write them in the same request"}
+			rejected = &Error{
+				Reason:  apierr.InvalidRequest,
+				Detail:  apierr.Case("invalid_write"),
+				Message: "a sync cannot replace tuples",
+				Fix:     "delete and write them in the same request",
+			}
 		case manager != writer:
 			rejected = m.requireUnmanaged(u)
 		}

@@ -80,8 +80,13 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, r MigrationWrit
 	if string(current) != r.RunID {
 		fenced.log.migrationRunID = string(current)
 		_, err := fenced.log.propose(ctx, store.Command{
-			Kind: store.KindWrite, Tenant: tn.name.stored, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason,
-			Records: []store.RecordUpdate{{Key: store.MigrationRecord, Value: []byte(r.RunID)}},
+			Kind:        store.KindWrite,
+			Tenant:      tn.name.stored,
+			Incarnation: v.Incarnation(),
+			Actor:       by.Name,
+			Address:     by.Address,
+			Reason:      by.Reason,
+			Records:     []store.RecordUpdate{{Key: store.MigrationRecord, Value: []byte(r.RunID)}},
 		})
 		if err != nil {
 			return err
@@ -123,11 +128,22 @@ func checkRunID(field, id string) error {
 	if id != "" && validImportID(id) {
 		return nil
 	}
-	return &Error{Reason: apierr.InvalidField, Field: field, Value: truncate(id),
-		Message: "invalid run ID", Fix: fmt.Sprintf("use 1 to %d letters, digits, '-', '_', '.' and ':'", maxImportID)}
+	return &Error{
+		Reason:  apierr.InvalidField,
+		Field:   field,
+		Value:   truncate(id),
+		Message: "invalid run ID",
+		Fix:     fmt.Sprintf("use 1 to %d letters, digits, '-', '_', '.' and ':'", maxImportID),
+	}
 }
 
 func migrationEnded(tenant string) *Error {
-	return &Error{Reason: apierr.InvalidState, Detail: apierr.Case("restore_conflict"), Field: "tenant", Value: tenant,
-		Message: fmt.Sprintf("another client or migration has written to tenant %q", truncate(tenant)), Fix: "stop this migration"}
+	return &Error{
+		Reason:  apierr.InvalidState,
+		Detail:  apierr.Case("restore_conflict"),
+		Field:   "tenant",
+		Value:   tenant,
+		Message: fmt.Sprintf("another client or migration has written to tenant %q", truncate(tenant)),
+		Fix:     "stop this migration",
+	}
 }

@@ -76,8 +76,14 @@ func (s Reviews) PreviewOffboarding(ctx context.Context, r OffboardRequest, use 
 func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use func(*Offboarding) error) error {
 	return s.planOffboarding(ctx, r, func(o *Offboarding) error {
 		if !r.SkipPreview && o.PlanID != r.PlanID {
-			return &Error{Reason: apierr.PreconditionFailed, Field: "plan_id", Value: r.PlanID, Metadata: map[string]string{"deleted": "0"},
-				Message: "the schema or the tuples to delete have changed since the preview", Fix: "preview the offboarding again"}
+			return &Error{
+				Reason:   apierr.PreconditionFailed,
+				Field:    "plan_id",
+				Value:    r.PlanID,
+				Metadata: map[string]string{"deleted": "0"},
+				Message:  "the schema or the tuples to delete have changed since the preview",
+				Fix:      "preview the offboarding again",
+			}
 		}
 		var previewed []Precondition
 		if !r.SkipPreview {
@@ -187,8 +193,13 @@ func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use fun
 	case r.Subject.IsWildcard():
 		return &Error{Reason: apierr.InvalidField, Field: "subject.id", Value: r.Subject.ID, Message: "a wildcard is not one subject", Fix: "name one subject"}
 	case r.Subject.Relation != "":
-		return &Error{Reason: apierr.InvalidField, Field: "subject.relation", Value: r.Subject.Relation, Message: "a userset is not one subject",
-			Fix: "omit the relation to delete the whole object, or delete the userset's tuples by filter"}
+		return &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "subject.relation",
+			Value:   r.Subject.Relation,
+			Message: "a userset is not one subject",
+			Fix:     "omit the relation to delete the whole object, or delete the userset's tuples by filter",
+		}
 	}
 	return s.tenant.planRemoval(ctx, "subject", r.Subject.Object(), false, func(removal *Removal) error {
 		ev := removal.ev

@@ -93,8 +93,11 @@ func (a *auditTrail) readChanges(ctx context.Context, read func(context.Context)
 }
 
 func changesUnavailable(message string) *Error {
-	return &Error{Reason: apierr.HistoryExpired, Message: message,
-		Fix: `restore the tenant from a backup under another name, and compare the two with "pemba tenant diff"`}
+	return &Error{
+		Reason:  apierr.HistoryExpired,
+		Message: message,
+		Fix:     `restore the tenant from a backup under another name, and compare the two with "pemba tenant diff"`,
+	}
 }
 
 // add adds the changes in r, which is the audit record of the revision's next command.

@@ -154,9 +154,13 @@ func (c *openFGAChangeReader) beginInTrail(ctx context.Context, start time.Time)
 
 // changesTooOld returns the error for a request that needs changes that are no longer known.
 func changesTooOld(r OpenFGAChangesRequest) *Error {
-	e := &Error{Reason: apierr.CursorExpired, Field: "cursor", Value: r.Token,
+	e := &Error{
+		Reason:  apierr.CursorExpired,
+		Field:   "cursor",
+		Value:   r.Token,
 		Message: "some of the requested changes are in neither the history nor the audit trail",
-		Fix:     "discard your copy, and start again without a token and a start time"}
+		Fix:     "discard your copy, and start again without a token and a start time",
+	}
 	switch {
 	case r.Token != "":
 		// The error is already about the token.
@@ -182,8 +186,12 @@ func (c *openFGAChangeReader) typePrefix() []byte {
 func (c *openFGAChangeReader) token(now time.Time) string {
 	_, incarnation := c.tenant.log.clusterIncarnation()
 	token := cursor.Cursor{
-		Query: c.page.query, Incarnation: incarnation, Tenant: c.latest.Incarnation(), Revision: c.revision, Now: now.UnixNano(),
-		Position: append(binary.AppendUvarint(c.typePrefix(), c.skip), c.page.position...),
+		Query:       c.page.query,
+		Incarnation: incarnation,
+		Tenant:      c.latest.Incarnation(),
+		Revision:    c.revision,
+		Now:         now.UnixNano(),
+		Position:    append(binary.AppendUvarint(c.typePrefix(), c.skip), c.page.position...),
 	}
 	return token.Text(cursor.NewMAC(c.tenant.log.Store().Secret()))
 }

@@ -35,9 +35,13 @@ func CheckModelObjects(n int) error {
 	if n <= MaxModelObjects {
 		return nil
 	}
-	return &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount, Limit: MaxModelObjects,
+	return &Error{
+		Reason:  apierr.RequestTooLarge,
+		Detail:  apierr.LimitItemCount,
+		Limit:   MaxModelObjects,
 		Message: fmt.Sprintf("the model has %d nested objects", n),
-		Fix:     fmt.Sprintf("the limit is %d; use fewer types and relations, or simpler definitions", MaxModelObjects)}
+		Fix:     fmt.Sprintf("the limit is %d; use fewer types and relations, or simpler definitions", MaxModelObjects),
+	}
 }
 
 // maxModelAttempts limits how often a change to an OpenFGA store's models is retried after a conflict. It is
@@ -75,8 +79,14 @@ func (s *OpenFGAStore) WriteModel(ctx context.Context, by Caller, m Model) (id s
 // or if m.Schema does not compile.
 func (c *compiler) checkModel(ctx context.Context, m Model) (int64, error) {
 	if len(m.Original) == 0 || len(m.Original) > MaxModelBytes {
-		return 0, &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitName("model_size"), Limit: MaxModelBytes, Field: "model",
-			Message: fmt.Sprintf("the model has %d bytes", len(m.Original)), Fix: fmt.Sprintf("use 1 to %d bytes", MaxModelBytes)}
+		return 0, &Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitName("model_size"),
+			Limit:   MaxModelBytes,
+			Field:   "model",
+			Message: fmt.Sprintf("the model has %d bytes", len(m.Original)),
+			Fix:     fmt.Sprintf("use 1 to %d bytes", MaxModelBytes),
+		}
 	}
 	return c.compiledSize(ctx, m.Schema, Constraints{})
 }
@@ -158,9 +168,14 @@ func (s *OpenFGAStore) importModel(ctx context.Context, by Caller, m Model, asse
 				return err
 			}
 		case !exists || !bytes.Equal(old.Original, m.Original):
-			return &Error{Reason: apierr.InvalidState, Detail: apierr.Case("model_conflict"), Field: "model.id", Value: m.ID,
+			return &Error{
+				Reason:  apierr.InvalidState,
+				Detail:  apierr.Case("model_conflict"),
+				Field:   "model.id",
+				Value:   m.ID,
 				Message: fmt.Sprintf("the store already has another model with the ID %s or a later one", m.ID),
-				Fix:     "delete the store and import it again; write no models here until the import has finished"}
+				Fix:     "delete the store and import it again; write no models here until the import has finished",
+			}
 		}
 		c.setAssertions(m.ID, assertions)
 		return nil
@@ -243,8 +258,14 @@ func checkAssertions(data []byte) error {
 	if len(data) <= MaxAssertionBytes {
 		return nil
 	}
-	return &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitName("assertion_size"), Limit: MaxAssertionBytes, Field: "assertions",
-		Message: fmt.Sprintf("the assertions have %d bytes", len(data)), Fix: fmt.Sprintf("use at most %d", MaxAssertionBytes)}
+	return &Error{
+		Reason:  apierr.RequestTooLarge,
+		Detail:  apierr.LimitName("assertion_size"),
+		Limit:   MaxAssertionBytes,
+		Field:   "assertions",
+		Message: fmt.Sprintf("the assertions have %d bytes", len(data)),
+		Fix:     fmt.Sprintf("use at most %d", MaxAssertionBytes),
+	}
 }
 
 // Assertions returns the assertions of a model, or nil if it has none. It reads at the service's default
@@ -291,8 +312,12 @@ func (ev *Evaluator) openModel(ctx context.Context, tn *Tenant, m ModelSelector)
 func (tn *Tenant) modelGraph(ctx context.Context, v store.View, model string) (g *graph.Graph, id string, err error) {
 	switch newest := NewestModelAt(v); {
 	case model == "" && newest == "":
-		return nil, "", &Error{Reason: apierr.SchemaNotFound, Detail: apierr.ResourceModel,
-			Message: fmt.Sprintf("store %s has no model", v.Tenant()), Fix: "write one first"}
+		return nil, "", &Error{
+			Reason:  apierr.SchemaNotFound,
+			Detail:  apierr.ResourceModel,
+			Message: fmt.Sprintf("store %s has no model", v.Tenant()),
+			Fix:     "write one first",
+		}
 	case model == "" || model == newest:
 		g, _, err = tn.graphOf(ctx, v)
 		return g, newest, err
@@ -311,13 +336,24 @@ func (tn *Tenant) modelGraph(ctx context.Context, v store.View, model string) (g
 }
 
 func unknownModel(id string) *Error {
-	return &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceModel, Field: "model", Value: id,
-		Message: fmt.Sprintf("the store has no model %q", truncate(id)), Fix: "use the ID of one of its models, or none for the newest"}
+	return &Error{
+		Reason:  apierr.ResourceNotFound,
+		Detail:  apierr.ResourceModel,
+		Field:   "model",
+		Value:   id,
+		Message: fmt.Sprintf("the store has no model %q", truncate(id)),
+		Fix:     "use the ID of one of its models, or none for the newest",
+	}
 }
 
 func tenantHasModels(tenant string) *Error {
-	return &Error{Reason: apierr.InvalidState, Detail: apierr.Case("openfga_store"), Field: "tenant", Value: tenant,
+	return &Error{
+		Reason:  apierr.InvalidState,
+		Detail:  apierr.Case("openfga_store"),
+		Field:   "tenant",
+		Value:   tenant,
 		Message: fmt.Sprintf("tenant %q is an OpenFGA store, whose schema is its newest model", tenant),
 		Fix: `write a model with the OpenFGA API, for example with "fga model write"; ` +
-			`to change only the constraints, edit the output of "pemba schema read --yaml"`}
+			`to change only the constraints, edit the output of "pemba schema read --yaml"`,
+	}
 }

@@ -102,9 +102,14 @@ func (c *modelChange) setAssertions(model string, data []byte) {
 // since c.view.
 func (c *modelChange) command(by Caller) store.Command {
 	return store.Command{
-		Kind: store.KindWrite, Tenant: c.view.Tenant(), Incarnation: c.view.Incarnation(),
-		Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: c.updates,
-		Records: append(c.records, store.RecordUpdate{Key: modelsKey, Value: []byte(c.newest)}),
+		Kind:        store.KindWrite,
+		Tenant:      c.view.Tenant(),
+		Incarnation: c.view.Incarnation(),
+		Actor:       by.Name,
+		Address:     by.Address,
+		Reason:      by.Reason,
+		Updates:     c.updates,
+		Records:     append(c.records, store.RecordUpdate{Key: modelsKey, Value: []byte(c.newest)}),
 		Preconditions: append([]store.Precondition{
 			{Kind: store.PreRecordUnchanged, Record: modelsKey, Since: c.view.Revision()},
 			{Kind: store.PreRecordUnchanged, Record: store.SchemaRecord, Since: c.view.Revision()},

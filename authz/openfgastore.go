@@ -96,13 +96,22 @@ func isOpenFGAStore(v store.View) bool {
 // record validates st and returns the update that stores it.
 func (st OpenFGAStoreInfo) record() (store.RecordUpdate, error) {
 	if st.Name == "" || len(st.Name) > maxOpenFGAStoreName || !utf8.ValidString(st.Name) || strings.ContainsFunc(st.Name, unicode.IsControl) {
-		return store.RecordUpdate{}, &Error{Reason: apierr.InvalidField, Field: "name", Value: st.Name,
-			Message: "invalid store name", Fix: fmt.Sprintf("use 1 to %d bytes of UTF-8, without control characters", maxOpenFGAStoreName)}
+		return store.RecordUpdate{}, &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "name",
+			Value:   st.Name,
+			Message: "invalid store name",
+			Fix:     fmt.Sprintf("use 1 to %d bytes of UTF-8, without control characters", maxOpenFGAStoreName),
+		}
 	}
 	// Other years are not valid protobuf timestamps, so one such store would make every list of stores fail.
 	if year := st.Created.UTC().Year(); year < 1 || year > 9999 {
-		return store.RecordUpdate{}, &Error{Reason: apierr.InvalidField, Field: "create_time",
-			Message: "invalid creation time of a store", Fix: "use a time in the years 1 to 9999"}
+		return store.RecordUpdate{}, &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "create_time",
+			Message: "invalid creation time of a store",
+			Fix:     "use a time in the years 1 to 9999",
+		}
 	}
 	value, err := json.Marshal(st)
 	if err != nil {
@@ -114,8 +123,11 @@ func (st OpenFGAStoreInfo) record() (store.RecordUpdate, error) {
 // Create creates an OpenFGA store with a new ID. Names need not be unique.
 func (s OpenFGAStores) Create(ctx context.Context, by Caller, name string) (OpenFGAStoreInfo, error) {
 	if r := PrivilegesOf(ctx); r != nil && r.Tenants != nil {
-		return OpenFGAStoreInfo{}, &Error{Reason: apierr.TenantOutOfScope,
-			Message: "a caller that is limited to some tenants may not create a store", Fix: `use a key without "tenants="`}
+		return OpenFGAStoreInfo{}, &Error{
+			Reason:  apierr.TenantOutOfScope,
+			Message: "a caller that is limited to some tenants may not create a store",
+			Fix:     `use a key without "tenants="`,
+		}
 	}
 	now := time.Unix(0, s.service.now()).UTC()
 	id, err := ulid.New(ulid.Timestamp(now), ulid.DefaultEntropy())
@@ -136,8 +148,13 @@ func CheckOpenFGAStoreID(id string) error {
 	if ValidULID(id) {
 		return nil
 	}
-	return &Error{Reason: apierr.InvalidField, Field: "tenant", Value: id, Message: fmt.Sprintf("%q is not the ID of a store", truncate(id)),
-		Fix: "use a ULID: 26 digits and capital letters except I, L, O and U, the first of them from 0 to 7"}
+	return &Error{
+		Reason:  apierr.InvalidField,
+		Field:   "tenant",
+		Value:   id,
+		Message: fmt.Sprintf("%q is not the ID of a store", truncate(id)),
+		Fix:     "use a ULID: 26 digits and capital letters except I, L, O and U, the first of them from 0 to 7",
+	}
 }
 
 // CreateWithID is like Service.CreateTenant, but creates an OpenFGA store. id must be a ULID.
@@ -162,7 +179,12 @@ func (l *openLog) ensureOpenFGAStore(ctx context.Context, by Caller, st OpenFGAS
 		return err
 	}
 	c := store.Command{
-		Kind: store.KindCreateTenant, Tenant: st.ID, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: []store.RecordUpdate{record},
+		Kind:    store.KindCreateTenant,
+		Tenant:  st.ID,
+		Actor:   by.Name,
+		Address: by.Address,
+		Reason:  by.Reason,
+		Records: []store.RecordUpdate{record},
 	}
 	return l.proposeIdempotent(ctx, c, store.CodeTenantExists)
 }
@@ -236,8 +258,12 @@ func (s OpenFGAStores) Delete(ctx context.Context, by Caller, id string) error {
 		return s.service.own.unknownTenant(name)
 	}
 	return s.log().proposeIdempotent(ctx, store.Command{
-		Kind: store.KindDeleteTenant, Tenant: name.stored, Incarnation: found[name.stored].Incarnation,
-		Actor: by.Name, Address: by.Address, Reason: by.Reason,
+		Kind:        store.KindDeleteTenant,
+		Tenant:      name.stored,
+		Incarnation: found[name.stored].Incarnation,
+		Actor:       by.Name,
+		Address:     by.Address,
+		Reason:      by.Reason,
 	}, store.CodeTenantUnknown, store.CodeTenantIncarnation)
 }
 

@@ -87,7 +87,13 @@ func (s *OpenFGAStore) write(ctx context.Context, by Caller, updates []Update, v
 		}
 		tn.chargeRequest(ctx)
 		c := store.Command{
-			Kind: store.KindWrite, Tenant: tn.name.stored, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: updates,
+			Kind:        store.KindWrite,
+			Tenant:      tn.name.stored,
+			Incarnation: v.Incarnation(),
+			Actor:       by.Name,
+			Address:     by.Address,
+			Reason:      by.Reason,
+			Updates:     updates,
 		}
 		if err := validate(v, &c); err != nil {
 			return c, err

@@ -47,7 +47,11 @@ func (l *openLog) unknownTenant(name tenantName) *Error {
 	if _, restoring := l.Store().Tenant(tenantname.Name(name.stored).Restoring()); !restoring {
 		return unknownTenant(name.shown)
 	}
-	return &Error{Reason: apierr.TenantRestoring, Field: "tenant", Value: name.shown,
+	return &Error{
+		Reason:  apierr.TenantRestoring,
+		Field:   "tenant",
+		Value:   name.shown,
 		Message: fmt.Sprintf("tenant %q is being restored", truncate(name.shown)),
-		Fix:     "wait until it is complete; if the restore was interrupted, rerun it or delete the tenant"}
+		Fix:     "wait until it is complete; if the restore was interrupted, rerun it or delete the tenant",
+	}
 }

@@ -132,8 +132,12 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 			return nil, err
 		}
 		if u.Op == Replace {
-			return nil, &Error{Reason: apierr.InvalidField, Field: fmt.Sprintf("updates[%d].operation", i),
-				Message: "a replacement cannot be split into several writes", Fix: "send it as one write"}
+			return nil, &Error{
+				Reason:  apierr.InvalidField,
+				Field:   fmt.Sprintf("updates[%d].operation", i),
+				Message: "a replacement cannot be split into several writes",
+				Fix:     "send it as one write",
+			}
 		}
 		if err := check(g, &u); err != nil {
 			return nil, tupleError(err).underField(fmt.Sprintf("updates[%d].tuple", i))

@@ -233,8 +233,11 @@ func orphansError(ctx context.Context, orphans []Orphans) *Error {
 		}
 	}
 	e := &Error{
-		Reason: apierr.SchemaOrphansTuples, Field: "schema", Value: orphans[0].Shape,
-		Message: fmt.Sprintf("the new schema does not allow %s of %s", tuplesText(total), truncateList(shapes)), Fix: strings.Join(fixes, "; also "),
+		Reason:   apierr.SchemaOrphansTuples,
+		Field:    "schema",
+		Value:    orphans[0].Shape,
+		Message:  fmt.Sprintf("the new schema does not allow %s of %s", tuplesText(total), truncateList(shapes)),
+		Fix:      strings.Join(fixes, "; also "),
 		Metadata: map[string]string{"count": fmt.Sprint(total), "shapes": truncateList(shapes)},
 	}
 	if PrivilegesOf(ctx).May(ScopeRead) {

@@ -112,9 +112,13 @@ func (tn *Tenant) viewAfterRestore(ctx context.Context, token string, p consiste
 	if p.Cluster != digest {
 		reason = apierr.ClusterMismatch
 	}
-	return store.View{}, &Error{Reason: reason, Field: tokenField, Value: token,
+	return store.View{}, &Error{
+		Reason:  reason,
+		Field:   tokenField,
+		Value:   token,
 		Message: "the token is newer than the data that was restored or recovered, so its write may be lost",
-		Fix:     "retry the write and store its token, or read with the consistency latest"}
+		Fix:     "retry the write and store its token, or read with the consistency latest",
+	}
 }
 
 // foreignTokens holds the counters of Service.ForeignTokens.
@@ -154,8 +158,14 @@ func NewestTokens(data *store.Store, v store.View) []string {
 // predecessorsOf encodes RestoreRequest.Tokens as the value of store.PredecessorsRecord.
 func predecessorsOf(tokens []string) (record []byte, err error) {
 	if len(tokens) > store.MaxPredecessors {
-		return nil, &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount, Limit: store.MaxPredecessors, Field: "consistency_tokens",
-			Message: fmt.Sprintf("%d tokens; the limit is %d", len(tokens), store.MaxPredecessors), Fix: "omit the oldest ones"}
+		return nil, &Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitItemCount,
+			Limit:   store.MaxPredecessors,
+			Field:   "consistency_tokens",
+			Message: fmt.Sprintf("%d tokens; the limit is %d", len(tokens), store.MaxPredecessors),
+			Fix:     "omit the oldest ones",
+		}
 	}
 	for i, token := range tokens {
 		p, err := consistencytoken.Parse(token)

@@ -109,8 +109,13 @@ func (r *Privileges) requireIn(tenant string, need Scopes, what string) error {
 	case r.IsServiceAccount:
 		fix = `have an operator add the scope with "pemba iam admin scope set"`
 	}
-	return &Error{Reason: apierr.MissingScope, Message: fmt.Sprintf("%s requires the scope %s, which the caller does not have", what, missing),
-		Fix: fix, Metadata: map[string]string{"scope": missing}, Tenant: tenant}
+	return &Error{
+		Reason:   apierr.MissingScope,
+		Message:  fmt.Sprintf("%s requires the scope %s, which the caller does not have", what, missing),
+		Fix:      fix,
+		Metadata: map[string]string{"scope": missing},
+		Tenant:   tenant,
+	}
 }
 
 // MayUse reports whether the caller may use a tenant. If not, the tenant appears not to exist.

@@ -37,8 +37,14 @@ func (buf *queryBuffer) put(i int, ev *Evaluator, q *Query, contextual []tuple.T
 	buf.subjects = append(append(buf.subjects, q.Subject), q.Implied...)
 	subjects := buf.subjects[first:]
 	buf.queries[i] = graph.Query{
-		Object: q.Object, Permission: q.Permission, Subjects: subjects,
-		Context: q.Context, Contextual: contextual, Now: ev.Time, Limits: ev.service.opts.Limits, Scheduler: ev.taskOr(&buf.task),
+		Object:     q.Object,
+		Permission: q.Permission,
+		Subjects:   subjects,
+		Context:    q.Context,
+		Contextual: contextual,
+		Now:        ev.Time,
+		Limits:     ev.service.opts.Limits,
+		Scheduler:  ev.taskOr(&buf.task),
 	}
 	return &buf.queries[i]
 }

@@ -122,10 +122,13 @@ func (l *RateLimit) rejection(wait time.Duration) error {
 	if wait <= 0 {
 		return nil
 	}
-	return &Error{Reason: apierr.RateLimitExceeded, RetryDelay: wait,
-		Message: fmt.Sprintf("the caller is over its limit of %d requests per second on this node", l.perSecond),
+	return &Error{
+		Reason:     apierr.RateLimitExceeded,
+		RetryDelay: wait,
+		Message:    fmt.Sprintf("the caller is over its limit of %d requests per second on this node", l.perSecond),
 		Fix: fmt.Sprintf("try again in %s, send less, or ask the operator for a higher limit in the keys file",
-			(wait + time.Millisecond - 1).Truncate(time.Millisecond))}
+			(wait + time.Millisecond - 1).Truncate(time.Millisecond)),
+	}
 }
 
 // CountChecks charges a request with n checks to the caller's rate limit. It charges n-1 tokens, because
@@ -168,8 +171,12 @@ func (r *RedemptionLimits) Admit(address, provider string) error {
 	}
 	slot := maphash.String(r.seed, address+" "+provider) % uint64(len(r.limits))
 	if r.limits[slot].Admit() != nil {
-		return &Error{Reason: apierr.Throttled, Detail: apierr.LimitName("sign_ins"),
-			Message: "there are too many sign-ins from this address", Fix: "try again in a few seconds"}
+		return &Error{
+			Reason:  apierr.Throttled,
+			Detail:  apierr.LimitName("sign_ins"),
+			Message: "there are too many sign-ins from this address",
+			Fix:     "try again in a few seconds",
+		}
 	}
 	return nil
 }

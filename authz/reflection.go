@@ -58,8 +58,13 @@ func (ev *Evaluator) Inputs(ctx context.Context, typ, permission string) ([]sche
 		return nil, err
 	}
 	if r.Rewrite == nil {
-		return nil, &Error{Reason: apierr.InvalidField, Field: "permission", Value: permission,
-			Message: fmt.Sprintf("%s#%s is not a permission", typ, permission), Fix: "name a permission instead of a relation"}
+		return nil, &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "permission",
+			Value:   permission,
+			Message: fmt.Sprintf("%s#%s is not a permission", typ, permission),
+			Fix:     "name a permission instead of a relation",
+		}
 	}
 	return ev.references(ctx, (*schema.Dependencies).Inputs, typ, permission)
 }

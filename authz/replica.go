@@ -415,9 +415,13 @@ func (s *Service) checkReplicaVersion(version string) error {
 	if oldest == "" || semver.Compare(version, oldest) >= 0 {
 		return nil
 	}
-	return &Error{Reason: apierr.ReplicaVersionTooOld, Field: "version", Value: version,
+	return &Error{
+		Reason:  apierr.ReplicaVersionTooOld,
+		Field:   "version",
+		Value:   version,
 		Message: fmt.Sprintf("this server accepts only replicas with pemba %s or later, not %q", oldest, truncate(version)),
-		Fix:     "rebuild the application with a newer version; until then, its checks are answered by the servers"}
+		Fix:     "rebuild the application with a newer version; until then, its checks are answered by the servers",
+	}
 }
 
 // IsVersion reports whether s is a complete semantic version, such as v1.2.3 or v1.2.3-rc.1.

@@ -132,8 +132,11 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 	defer reg.mu.Unlock()
 	reg.leave(stream)
 	key := feedKey{
-		log: stream.tenant.log.Source, tenant: stream.tenant.name.stored, history: stream.history, incarnation: stream.incarnation,
-		types: typesKey(stream.types),
+		log:         stream.tenant.log.Source,
+		tenant:      stream.tenant.name.stored,
+		history:     stream.history,
+		incarnation: stream.incarnation,
+		types:       typesKey(stream.types),
 	}
 	f := reg.feeds[key]
 	if f == nil {
@@ -149,8 +152,11 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 		task.Init(stream.tenant.service.scheduler, work.TaskConfig{Owner: owner})
 		ctx, stop := context.WithCancel(work.With(context.Background(), task))
 		f = &replicaFeed{
-			tenant: stream.tenant, key: key, types: stream.types, stop: stop,
-			until: stream.tenant.log.Store().Revision(),
+			tenant: stream.tenant,
+			key:    key,
+			types:  stream.types,
+			stop:   stop,
+			until:  stream.tenant.log.Store().Revision(),
 		}
 		reg.feeds[key] = f
 		go func() {

@@ -338,8 +338,13 @@ func (rt *ReservedTenant) Commit(ctx context.Context, by Caller, w ReservedWrite
 			return "", nodeError(err)
 		}
 		e := outcomeError(out, &c)
-		conflict := &Error{Reason: apierr.VersionConflict, Detail: apierr.CaseConcurrentUpdate,
-			Message: e.Message, Err: out.Err(), Fix: "reread the data, and retry if the write still applies"}
+		conflict := &Error{
+			Reason:  apierr.VersionConflict,
+			Detail:  apierr.CaseConcurrentUpdate,
+			Message: e.Message,
+			Err:     out.Err(),
+			Fix:     "reread the data, and retry if the write still applies",
+		}
 		if i := out.Index - implicit; i >= 0 && (out.Code == store.CodePrecondition || out.Code == store.CodeHorizon) {
 			conflict.Metadata = map[string]string{"index": fmt.Sprint(i)}
 		}
@@ -360,9 +365,20 @@ func (rt *ReservedTenant) Commit(ctx context.Context, by Caller, w ReservedWrite
 func (rt *ReservedTenant) commandOf(ctx context.Context, by Caller, w *ReservedWrite) (c store.Command, implicit int, err error) {
 	v := w.At
 	c = store.Command{
-		Kind: store.KindWrite, Tenant: rt.tenant.name.stored, Incarnation: v.view.Incarnation(),
-		Actor: by.Name, Address: by.Address, Updates: w.Updates, Records: w.Records, Counts: w.Counts, Event: w.Event,
-		Organization: w.Organization, Limit: w.Quota, Revokes: w.Revokes, IsPrepaid: w.IsPrepaid, IsExempt: w.IsMaintenance,
+		Kind:         store.KindWrite,
+		Tenant:       rt.tenant.name.stored,
+		Incarnation:  v.view.Incarnation(),
+		Actor:        by.Name,
+		Address:      by.Address,
+		Updates:      w.Updates,
+		Records:      w.Records,
+		Counts:       w.Counts,
+		Event:        w.Event,
+		Organization: w.Organization,
+		Limit:        w.Quota,
+		Revokes:      w.Revokes,
+		IsPrepaid:    w.IsPrepaid,
+		IsExempt:     w.IsMaintenance,
 	}
 	source, rev, hasSchema := v.view.Record(store.SchemaRecord)
 	c.SchemaRevision = rev
@@ -406,8 +422,13 @@ func shapesOf(g *graph.Graph, r Relation) []store.EmptyShape {
 	var out []store.EmptyShape
 	for _, t := range d.Relation(r.Name).Types {
 		out = append(out, store.EmptyShape{
-			Type: r.Type, Relation: r.Name, SubjectType: t.Type, SubjectRelation: t.Relation, Wildcard: t.Wildcard,
-			AnyCaveat: true, AnyExpiring: true,
+			Type:            r.Type,
+			Relation:        r.Name,
+			SubjectType:     t.Type,
+			SubjectRelation: t.Relation,
+			Wildcard:        t.Wildcard,
+			AnyCaveat:       true,
+			AnyExpiring:     true,
 		})
 	}
 	return out

@@ -57,11 +57,20 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 	case err != nil:
 		return err
 	case r.Source == "" || !validImportID(r.Source):
-		return &Error{Reason: apierr.InvalidField, Field: "source", Value: r.Source,
-			Message: "invalid source", Fix: fmt.Sprintf("use 1 to %d letters, digits, '-', '_', '.' and ':'", maxImportID)}
+		return &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "source",
+			Value:   r.Source,
+			Message: "invalid source",
+			Fix:     fmt.Sprintf("use 1 to %d letters, digits, '-', '_', '.' and ':'", maxImportID),
+		}
 	case !r.Constraints.IsEmpty() && (r.Schema == "" || r.OpenFGAStore != nil):
-		return &Error{Reason: apierr.InvalidField, Field: "constraints", Message: "constraints need a schema, and a tenant that is not a store",
-			Fix: "send the constraints of a store with its newest model"}
+		return &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "constraints",
+			Message: "constraints need a schema, and a tenant that is not a store",
+			Fix:     "send the constraints of a store with its newest model",
+		}
 	}
 
 	// Build the records that the tenant starts with.
@@ -125,13 +134,22 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 	}
 	closed := tn.restoring()
 	_, err = closed.log.propose(ctx, store.Command{
-		Kind: store.KindCreateTenant, Tenant: closed.name.stored, Actor: by.Name, Address: by.Address, Reason: by.Reason,
+		Kind:    store.KindCreateTenant,
+		Tenant:  closed.name.stored,
+		Actor:   by.Name,
+		Address: by.Address,
+		Reason:  by.Reason,
 	})
 	if err != nil && !hasReason(err, apierr.TenantAlreadyExists) {
 		return err
 	}
 	_, err = closed.log.propose(ctx, store.Command{
-		Kind: store.KindWrite, Tenant: closed.name.stored, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: records,
+		Kind:    store.KindWrite,
+		Tenant:  closed.name.stored,
+		Actor:   by.Name,
+		Address: by.Address,
+		Reason:  by.Reason,
+		Records: records,
 		// Without a value, this precondition requires that the record does not exist.
 		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: restoreRecord}},
 	})
@@ -151,8 +169,13 @@ func restoredSyncRecords(syncs []Sync, now int64) ([]store.RecordUpdate, error) 
 	for i, entry := range syncs {
 		field := fmt.Sprintf("syncs[%d]", i)
 		if _, isDuplicate := table[entry.Name]; isDuplicate || !store.ValidTenant(entry.Name) {
-			return nil, &Error{Reason: apierr.InvalidField, Field: field + ".name", Value: truncate(entry.Name),
-				Message: "the name of a sync is invalid or duplicated", Fix: "send each sync as ListSyncs returns it"}
+			return nil, &Error{
+				Reason:  apierr.InvalidField,
+				Field:   field + ".name",
+				Value:   truncate(entry.Name),
+				Message: "the name of a sync is invalid or duplicated",
+				Fix:     "send each sync as ListSyncs returns it",
+			}
 		}
 		if err := validateSync(entry); err != nil {
 			return nil, err.underField(field)
@@ -219,15 +242,26 @@ func (tn *Tenant) verifyAndOpen(ctx context.Context, by Caller, r RestoreEnd) (t
 		tuples += n
 	}
 	if tuples != r.Tuples {
-		return "", &Error{Reason: apierr.InvalidState, Detail: apierr.Case("restore_incomplete"), Field: "tuple_count", Value: fmt.Sprint(r.Tuples),
-			Message: fmt.Sprintf("the restored tenant has %d tuples instead of %d", tuples, r.Tuples), Fix: "import all tuples, then finish the restore"}
+		return "", &Error{
+			Reason:  apierr.InvalidState,
+			Detail:  apierr.Case("restore_incomplete"),
+			Field:   "tuple_count",
+			Value:   fmt.Sprint(r.Tuples),
+			Message: fmt.Sprintf("the restored tenant has %d tuples instead of %d", tuples, r.Tuples),
+			Fix:     "import all tuples, then finish the restore",
+		}
 	}
 	if err := closed.requireNoCycles(ctx, v); err != nil {
 		return "", err
 	}
 	out, err := tn.log.propose(ctx, store.Command{
-		Kind: store.KindOpenTenant, Tenant: tn.name.stored, Incarnation: v.Incarnation(), VerifiedAt: v.Revision(),
-		Actor: by.Name, Address: by.Address, Reason: by.Reason,
+		Kind:        store.KindOpenTenant,
+		Tenant:      tn.name.stored,
+		Incarnation: v.Incarnation(),
+		VerifiedAt:  v.Revision(),
+		Actor:       by.Name,
+		Address:     by.Address,
+		Reason:      by.Reason,
 	})
 	if err != nil {
 		return "", err
@@ -242,8 +276,14 @@ func (tn *Tenant) restoredView(ctx context.Context, source string) (store.View, 
 		return v, err
 	}
 	if from, _, _ := v.Record(restoreRecord); string(from) != source {
-		return v, &Error{Reason: apierr.InvalidState, Detail: apierr.Case("restore_conflict"), Field: "tenant", Value: tn.name.shown,
-			Message: fmt.Sprintf("tenant %q was created from other data", truncate(tn.name.shown)), Fix: "delete it first, or use another name"}
+		return v, &Error{
+			Reason:  apierr.InvalidState,
+			Detail:  apierr.Case("restore_conflict"),
+			Field:   "tenant",
+			Value:   tn.name.shown,
+			Message: fmt.Sprintf("tenant %q was created from other data", truncate(tn.name.shown)),
+			Fix:     "delete it first, or use another name",
+		}
 	}
 	return v, nil
 }

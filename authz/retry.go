@@ -189,8 +189,12 @@ func (l *openLog) retry(ctx context.Context, c store.Command, unknown error) (st
 			break
 		}
 	}
-	return store.Outcome{}, &Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown",
-		Fix: "read the data to find out whether it took effect", Err: fmt.Errorf("retry request %q: %s", c.RequestID, unknown.Error())}
+	return store.Outcome{}, &Error{
+		Reason:  apierr.UnknownOutcome,
+		Message: "the outcome of the write is unknown",
+		Fix:     "read the data to find out whether it took effect",
+		Err:     fmt.Errorf("retry request %q: %s", c.RequestID, unknown.Error()),
+	}
 }
 
 // isRejectedForItsTime reports whether the store rejected a command because the timestamp in its request ID

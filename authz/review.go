@@ -109,8 +109,14 @@ func (s Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) 
 		out.Unknown = ev.findUnknown(ctx, r.Target)
 	}
 	if out.Unknown != "" && (!r.AsSubject || len(out.Rows) == 0) {
-		return &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceType("object"), Field: "target", Value: r.Target.String(),
-			Message: out.Unknown, Fix: "check the ID and the tenant"}
+		return &Error{
+			Reason:  apierr.ResourceNotFound,
+			Detail:  apierr.ResourceType("object"),
+			Field:   "target",
+			Value:   r.Target.String(),
+			Message: out.Unknown,
+			Fix:     "check the ID and the tenant",
+		}
 	}
 	return use(out)
 }
@@ -134,8 +140,13 @@ func (ev *Evaluator) reviewQuery(r *ReviewRequest) (review.Query, error) {
 		}
 	}
 	if r.BySubject && q.Scope != review.OfObject {
-		return q, &Error{Reason: apierr.InvalidField, Field: "by_subject", Value: "true", Message: "a review by subject needs one object as its target",
-			Fix: "name an object whose type has relations, or omit by_subject"}
+		return q, &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "by_subject",
+			Value:   "true",
+			Message: "a review by subject needs one object as its target",
+			Fix:     "name an object whose type has relations, or omit by_subject",
+		}
 	}
 	if err := ev.validateRemovable(r); err != nil {
 		return q, err
@@ -143,8 +154,13 @@ func (ev *Evaluator) reviewQuery(r *ReviewRequest) (review.Query, error) {
 	q.Removable = slices.Compact(slices.Sorted(slices.Values(r.Removable)))
 	q.Permissions = reviewedPermissions(ev.graph, objectType, r.Permission)
 	if r.Permission != "" && len(q.Permissions) == 0 {
-		return q, &Error{Reason: apierr.RelationNotFound, Field: "permission", Value: r.Permission, Fix: "use a name from the schema, or none",
-			Message: fmt.Sprintf("%s has no permission %q to review", cmp.Or(objectType, "the schema"), truncate(r.Permission))}
+		return q, &Error{
+			Reason:  apierr.RelationNotFound,
+			Field:   "permission",
+			Value:   r.Permission,
+			Fix:     "use a name from the schema, or none",
+			Message: fmt.Sprintf("%s has no permission %q to review", cmp.Or(objectType, "the schema"), truncate(r.Permission)),
+		}
 	}
 	return q, nil
 }
@@ -154,13 +170,22 @@ func (ev *Evaluator) reviewQuery(r *ReviewRequest) (review.Query, error) {
 func (ev *Evaluator) validateRemovable(r *ReviewRequest) error {
 	for i, name := range r.Removable {
 		if !r.BySubject {
-			return &Error{Reason: apierr.InvalidField, Field: "removable_relations", Value: truncate(name),
-				Message: "removable_relations applies only to a review by subject", Fix: "set by_subject, or omit removable_relations"}
+			return &Error{
+				Reason:  apierr.InvalidField,
+				Field:   "removable_relations",
+				Value:   truncate(name),
+				Message: "removable_relations applies only to a review by subject",
+				Fix:     "set by_subject, or omit removable_relations",
+			}
 		}
 		if relation := ev.Schema().Definition(r.Target.Type).Relation(name); relation == nil || relation.IsPermission() {
-			return &Error{Reason: apierr.RelationNotFound, Field: fmt.Sprintf("removable_relations[%d]", i), Value: truncate(name),
+			return &Error{
+				Reason:  apierr.RelationNotFound,
+				Field:   fmt.Sprintf("removable_relations[%d]", i),
+				Value:   truncate(name),
 				Message: fmt.Sprintf("the type %s has no stored relation %q", r.Target.Type, truncate(name)),
-				Fix:     "name the relations whose tuples your application deletes"}
+				Fix:     "name the relations whose tuples your application deletes",
+			}
 		}
 	}
 	return nil
@@ -174,11 +199,21 @@ func (ev *Evaluator) validateTarget(field string, target tuple.Subject) error {
 	}
 	switch definition := ev.Schema().Definition(target.Type); {
 	case definition == nil:
-		return &Error{Reason: apierr.TypeNotFound, Field: field + ".type", Value: target.Type,
-			Message: fmt.Sprintf("the schema has no type %q", target.Type), Fix: cmp.Or(ev.Schema().SuggestType(target.Type), "use a type from the schema")}
+		return &Error{
+			Reason:  apierr.TypeNotFound,
+			Field:   field + ".type",
+			Value:   target.Type,
+			Message: fmt.Sprintf("the schema has no type %q", target.Type),
+			Fix:     cmp.Or(ev.Schema().SuggestType(target.Type), "use a type from the schema"),
+		}
 	case target.Relation != "" && definition.Relation(target.Relation) == nil:
-		return &Error{Reason: apierr.RelationNotFound, Field: field + ".relation", Value: target.Relation,
-			Message: fmt.Sprintf("the type %s has no relation or permission %q", target.Type, target.Relation), Fix: "use a name from the schema"}
+		return &Error{
+			Reason:  apierr.RelationNotFound,
+			Field:   field + ".relation",
+			Value:   target.Relation,
+			Message: fmt.Sprintf("the type %s has no relation or permission %q", target.Type, target.Relation),
+			Fix:     "use a name from the schema",
+		}
 	}
 	return nil
 }
@@ -362,8 +397,14 @@ func (ev *Evaluator) review(ctx context.Context, tn *Tenant, r ReviewRequest, q 
 		return nil, queryErrorFor(ctx, err)
 	}
 	return &Review{
-		Review: result, Token: ev.Token, Time: ev.Time,
-		Writes: make([]review.Write, len(result.Tuples)), AuthorsMessage: "not requested", request: r, tenant: tn, evaluator: ev,
+		Review:         result,
+		Token:          ev.Token,
+		Time:           ev.Time,
+		Writes:         make([]review.Write, len(result.Tuples)),
+		AuthorsMessage: "not requested",
+		request:        r,
+		tenant:         tn,
+		evaluator:      ev,
 	}, nil
 }
 
@@ -400,8 +441,12 @@ func (r *Review) FindAuthors(ctx context.Context) error {
 // WriteCSV writes the review to w as CSV, and returns the first write error.
 func (r *Review) WriteCSV(w io.Writer) error {
 	h := review.Header{
-		Review: "object " + r.request.Target.String(), Permission: cmp.Or(r.request.Permission, review.AllPermissions), Tenant: r.evaluator.view.Tenant(),
-		Token: r.Token, Time: time.Unix(0, r.Time).UTC().Format(time.RFC3339), Authors: r.AuthorsMessage,
+		Review:     "object " + r.request.Target.String(),
+		Permission: cmp.Or(r.request.Permission, review.AllPermissions),
+		Tenant:     r.evaluator.view.Tenant(),
+		Token:      r.Token,
+		Time:       time.Unix(0, r.Time).UTC().Format(time.RFC3339),
+		Authors:    r.AuthorsMessage,
 	}
 	switch {
 	case r.request.WholeTenant:

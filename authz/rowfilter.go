@@ -72,8 +72,14 @@ func (tn *Tenant) RowFilter(ctx context.Context, r RowFilterRequest) (_ *RowFilt
 	t := task{scheduler: tn.service.scheduler}
 	defer t.release()
 	q := graph.ObjectsQuery{
-		Type: r.Type, Permission: r.Permission, Subjects: []tuple.Subject{r.Subject},
-		Context: r.Context, Contextual: r.Contextual, Now: ev.Time, Limits: tn.service.opts.Limits, Scheduler: &t,
+		Type:       r.Type,
+		Permission: r.Permission,
+		Subjects:   []tuple.Subject{r.Subject},
+		Context:    r.Context,
+		Contextual: r.Contextual,
+		Now:        ev.Time,
+		Limits:     tn.service.opts.Limits,
+		Scheduler:  &t,
 	}
 	options := graph.FilterOptions{Columns: r.Columns, Single: ev.view.SingleRelations(), Within: r.Within, Limit: r.MaxValues}
 	filter, cost, err := ev.graph.RowFilter(ctx, ev.view, &q, options)
@@ -88,14 +94,31 @@ func (tn *Tenant) RowFilter(ctx context.Context, r RowFilterRequest) (_ *RowFilt
 func (r *RowFilterRequest) checkLimits() error {
 	switch {
 	case r.MaxValues < 0 || r.MaxValues > maxFilterValues:
-		return &Error{Reason: apierr.InvalidField, Field: "max_values", Value: fmt.Sprint(r.MaxValues),
-			Message: fmt.Sprintf("a row filter has at most %d values", maxFilterValues), Fix: "use a lower max_values"}
+		return &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "max_values",
+			Value:   fmt.Sprint(r.MaxValues),
+			Message: fmt.Sprintf("a row filter has at most %d values", maxFilterValues),
+			Fix:     "use a lower max_values",
+		}
 	case len(r.Columns) > maxFilterColumns:
-		return &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount, Limit: maxFilterColumns, Field: "columns",
-			Message: fmt.Sprintf("%d columns exceed the limit of %d", len(r.Columns), maxFilterColumns), Fix: "list only columns that the permission uses"}
+		return &Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitItemCount,
+			Limit:   maxFilterColumns,
+			Field:   "columns",
+			Message: fmt.Sprintf("%d columns exceed the limit of %d", len(r.Columns), maxFilterColumns),
+			Fix:     "list only columns that the permission uses",
+		}
 	case r.Within != nil && len(r.Within.IDs) > maxFilterValues:
-		return &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount, Limit: maxFilterValues, Field: "within.ids",
-			Message: fmt.Sprintf("%d IDs exceed the limit of %d", len(r.Within.IDs), maxFilterValues), Fix: "pass fewer IDs, or use a column with fewer values"}
+		return &Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitItemCount,
+			Limit:   maxFilterValues,
+			Field:   "within.ids",
+			Message: fmt.Sprintf("%d IDs exceed the limit of %d", len(r.Within.IDs), maxFilterValues),
+			Fix:     "pass fewer IDs, or use a column with fewer values",
+		}
 	}
 	return nil
 }

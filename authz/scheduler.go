@@ -130,14 +130,22 @@ func Yield(ctx context.Context) error {
 // WorkError converts an error from a work.Task to an *Error.
 func WorkError(err error) *Error { return contextError(err) }
 
-var errExpensive = &Error{Reason: apierr.ExpensiveQuerySkipped, Message: "the query is expensive, and the request asks for cheap answers only",
-	Fix: "send the request without the header pemba-cheap-only"}
+var errExpensive = &Error{
+	Reason:  apierr.ExpensiveQuerySkipped,
+	Message: "the query is expensive, and the request asks for cheap answers only",
+	Fix:     "send the request without the header pemba-cheap-only",
+}
 
 // BudgetError returns the *Error for a request that a resource budget has rejected. The error names the
 // budget, and the tenant or organization that exceeded its share.
 func BudgetError(reason apierr.Reason, e *work.BudgetError) *Error {
-	return &Error{Reason: reason, Message: e.Error(), Metadata: map[string]string{"budget": e.Budget, "owner": e.Owner.String()}, Err: e,
-		Fix: "try again later, with fewer or smaller requests at a time; further nodes add to each budget, and a higher --memory-limit to most"}
+	return &Error{
+		Reason:   reason,
+		Message:  e.Error(),
+		Metadata: map[string]string{"budget": e.Budget, "owner": e.Owner.String()},
+		Err:      e,
+		Fix:      "try again later, with fewer or smaller requests at a time; further nodes add to each budget, and a higher --memory-limit to most",
+	}
 }
 
 // overloaded returns the *Error for a request that the scheduler has rejected for lack of CPU time or memory.

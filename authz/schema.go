@@ -90,8 +90,14 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 		case out.Code == store.OK:
 			return tn.log.tokenAt(c.Incarnation, out.Revision), warnings, nil
 		case out.Code == store.CodePrecondition && !isRace(out, &c) && r.IfUnchangedSince != "":
-			return "", nil, &Error{Reason: apierr.VersionConflict, Detail: apierr.ResourceType("schema"), Field: "if_unchanged_since", Value: r.IfUnchangedSince,
-				Message: "the schema has changed since: " + out.Detail, Fix: "read it again and merge your changes"}
+			return "", nil, &Error{
+				Reason:  apierr.VersionConflict,
+				Detail:  apierr.ResourceType("schema"),
+				Field:   "if_unchanged_since",
+				Value:   r.IfUnchangedSince,
+				Message: "the schema has changed since: " + out.Detail,
+				Fix:     "read it again and merge your changes",
+			}
 		case !isRace(out, &c) && !isOutdated:
 			return "", nil, outcomeError(out, &c)
 		}

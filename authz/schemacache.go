@@ -102,8 +102,11 @@ func (tn *Tenant) viewAndGraph(ctx context.Context, c Consistency) (store.View, 
 func (tn *Tenant) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint64, error) {
 	source, rev, ok := v.Record(store.SchemaRecord)
 	if !ok {
-		return nil, 0, &Error{Reason: apierr.SchemaNotFound,
-			Message: fmt.Sprintf("tenant %q has no schema", v.Tenant()), Fix: `write one with "pemba schema write" or "pemba import"`}
+		return nil, 0, &Error{
+			Reason:  apierr.SchemaNotFound,
+			Message: fmt.Sprintf("tenant %q has no schema", v.Tenant()),
+			Fix:     `write one with "pemba schema write" or "pemba import"`,
+		}
 	}
 	g, err := tn.graphOfText(ctx, v, source)
 	return g, rev, err

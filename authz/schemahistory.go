@@ -115,8 +115,14 @@ func unknownSchemaVersion(tenant string, number uint64, stored []storedSchema) *
 	if len(stored) > 0 {
 		fix = fmt.Sprintf("use a version from %d to %d", stored[len(stored)-1].Number, stored[0].Number)
 	}
-	return &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceType("schema_version"), Field: "version", Value: fmt.Sprint(number),
-		Message: fmt.Sprintf("tenant %q has no schema with the version %d", tenant, number), Fix: fix}
+	return &Error{
+		Reason:  apierr.ResourceNotFound,
+		Detail:  apierr.ResourceType("schema_version"),
+		Field:   "version",
+		Value:   fmt.Sprint(number),
+		Message: fmt.Sprintf("tenant %q has no schema with the version %d", tenant, number),
+		Fix:     fix,
+	}
 }
 
 // A storedSchema is the content of one record of the schema history.

@@ -60,8 +60,14 @@ func (s Selection) check(v store.View, g *graph.Graph, f tuple.Filter) *Error {
 		{"filter.relations", s.Relations, MaxFilters, tuple.ValidName, f.Type != "" && f.Relation == "", "set type, and not relation"},
 	} {
 		if len(list.elements) > list.limit {
-			return &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount, Limit: int64(list.limit), Field: list.field,
-				Message: fmt.Sprintf("%s has %d elements", list.field, len(list.elements)), Fix: fmt.Sprintf("the limit is %d", list.limit)}
+			return &Error{
+				Reason:  apierr.RequestTooLarge,
+				Detail:  apierr.LimitItemCount,
+				Limit:   int64(list.limit),
+				Field:   list.field,
+				Message: fmt.Sprintf("%s has %d elements", list.field, len(list.elements)),
+				Fix:     fmt.Sprintf("the limit is %d", list.limit),
+			}
 		}
 		if len(list.elements) > 0 && !list.fits {
 			return &Error{Reason: apierr.InvalidField, Field: list.field, Message: list.field + " does not fit the rest of the filter", Fix: list.rule}

@@ -132,13 +132,22 @@ func validateSync(s Sync) *Error {
 	shapes, source := slices.Concat(s.Shapes, s.ReleasedShapes), s.Source
 	switch {
 	case s.MaxAge != 0 && s.MaxAge < SyncLagThreshold:
-		return &Error{Reason: apierr.InvalidField, Field: "max_age", Value: s.MaxAge.String(), Message: "the maximum age is too low",
-			Fix: fmt.Sprintf("use at least %v, or none", SyncLagThreshold)}
+		return &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "max_age",
+			Value:   s.MaxAge.String(),
+			Message: "the maximum age is too low",
+			Fix:     fmt.Sprintf("use at least %v, or none", SyncLagThreshold),
+		}
 	case len(shapes) > maxSyncShapes:
 		return tooManyShapes(len(shapes))
 	case len(source) > maxSyncSource || !utf8.ValidString(source):
-		return &Error{Reason: apierr.InvalidField, Field: "source", Message: "the source is not valid",
-			Fix: fmt.Sprintf("use a text of at most %d bytes", maxSyncSource)}
+		return &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "source",
+			Message: "the source is not valid",
+			Fix:     fmt.Sprintf("use a text of at most %d bytes", maxSyncSource),
+		}
 	}
 	for i, text := range shapes {
 		if _, err := tuple.ParseShape(text); err != nil {
@@ -149,17 +158,27 @@ func validateSync(s Sync) *Error {
 	}
 	for shape := range s.Queries {
 		if !slices.Contains(s.Shapes, shape) {
-			return &Error{Reason: apierr.InvalidField, Field: "queries", Value: truncate(shape),
-				Message: fmt.Sprintf("the query for %q belongs to none of the shapes", truncate(shape)), Fix: "add the shape, or remove the query"}
+			return &Error{
+				Reason:  apierr.InvalidField,
+				Field:   "queries",
+				Value:   truncate(shape),
+				Message: fmt.Sprintf("the query for %q belongs to none of the shapes", truncate(shape)),
+				Fix:     "add the shape, or remove the query",
+			}
 		}
 	}
 	return nil
 }
 
 func tooManyShapes(n int) *Error {
-	return &Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount, Limit: maxSyncShapes, Field: "shapes",
+	return &Error{
+		Reason:  apierr.RequestTooLarge,
+		Detail:  apierr.LimitItemCount,
+		Limit:   maxSyncShapes,
+		Field:   "shapes",
 		Message: fmt.Sprintf("the syncs of this tenant would have %d shapes", n),
-		Fix:     fmt.Sprintf(`the limit is %d; "pemba sync remove" removes a sync that is no longer used`, maxSyncShapes)}
+		Fix:     fmt.Sprintf(`the limit is %d; "pemba sync remove" removes a sync that is no longer used`, maxSyncShapes),
+	}
 }
 
 // register adds or updates the sync that r describes in t. It fails if r conflicts with the syncs in t.
@@ -171,17 +190,30 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 		return nil
 	}
 	if old.IsReleased {
-		return &Error{Reason: apierr.SyncReleased, Field: "name", Value: r.Name, Message: fmt.Sprintf("the sync %q has been released", r.Name),
-			Fix: fmt.Sprintf(`let it manage its relations again with "pemba sync resume %s"`, r.Name)}
+		return &Error{
+			Reason:  apierr.SyncReleased,
+			Field:   "name",
+			Value:   r.Name,
+			Message: fmt.Sprintf("the sync %q has been released", r.Name),
+			Fix:     fmt.Sprintf(`let it manage its relations again with "pemba sync resume %s"`, r.Name),
+		}
 	}
 	if exists && old.Source != r.Source && !r.AllowNewSource {
-		return &Error{Reason: apierr.SyncSourceChanged, Field: "source", Value: r.Source,
+		return &Error{
+			Reason:  apierr.SyncSourceChanged,
+			Field:   "source",
+			Value:   r.Source,
 			Message: fmt.Sprintf("the sync %q last copied from the database %q, not from %q", r.Name, old.Source, r.Source),
-			Fix:     "connect to the right database, or confirm that the sync has moved"}
+			Fix:     "connect to the right database, or confirm that the sync has moved",
+		}
 	}
 	if len(r.Shapes) == 0 && len(old.Shapes) > 0 {
-		return &Error{Reason: apierr.SyncConflict, Field: "shapes", Message: fmt.Sprintf("the sync %q manages shapes, and the registration has none", r.Name),
-			Fix: fmt.Sprintf(`name its shapes, or end it with "pemba sync remove %s"`, r.Name)}
+		return &Error{
+			Reason:  apierr.SyncConflict,
+			Field:   "shapes",
+			Message: fmt.Sprintf("the sync %q manages shapes, and the registration has none", r.Name),
+			Fix:     fmt.Sprintf(`name its shapes, or end it with "pemba sync remove %s"`, r.Name),
+		}
 	}
 	// Keep the shapes that this registration omits. If they were dropped silently, nobody would notice that
 	// their revocations are no longer synced.
@@ -218,8 +250,13 @@ func (t syncTable) manage(name string, entry Sync) error {
 		total += other.size()
 		for _, shape := range other.Shapes {
 			if _, isWanted := slices.BinarySearch(entry.Shapes, shape); isWanted && !other.IsReleased && !entry.IsReleased {
-				return &Error{Reason: apierr.SyncConflict, Field: "shapes", Value: shape, Message: fmt.Sprintf("the sync %q already manages %s", otherName, shape),
-					Fix: fmt.Sprintf(`remove the shape from one of the syncs, and run "pemba sync release NAME --relation %s" for that one`, shape)}
+				return &Error{
+					Reason:  apierr.SyncConflict,
+					Field:   "shapes",
+					Value:   shape,
+					Message: fmt.Sprintf("the sync %q already manages %s", otherName, shape),
+					Fix:     fmt.Sprintf(`remove the shape from one of the syncs, and run "pemba sync release NAME --relation %s" for that one`, shape),
+				}
 			}
 		}
 	}
@@ -249,8 +286,13 @@ func (s Syncs) ReleaseShapes(ctx context.Context, by Caller, name string, shapes
 	return s.changeKnown(ctx, by, name, "release-shapes", func(t syncTable, entry Sync) error {
 		for _, shape := range shapes {
 			if !slices.Contains(entry.Shapes, shape) && !slices.Contains(entry.ReleasedShapes, shape) {
-				return &Error{Reason: apierr.InvalidField, Field: "shapes", Value: truncate(shape),
-					Message: fmt.Sprintf("the sync %q has no shape %q", name, truncate(shape)), Fix: `"pemba sync list" shows its shapes`}
+				return &Error{
+					Reason:  apierr.InvalidField,
+					Field:   "shapes",
+					Value:   truncate(shape),
+					Message: fmt.Sprintf("the sync %q has no shape %q", name, truncate(shape)),
+					Fix:     `"pemba sync list" shows its shapes`,
+				}
 			}
 		}
 		entry.release(shapes)
@@ -284,19 +326,29 @@ func (s Syncs) Remove(ctx context.Context, by Caller, name string) error {
 // changeKnown ends the named sync's registration, and calls the callback to edit its entry. It fails if the
 // sync does not exist. The action argument names the change in the audit trail.
 func (s Syncs) changeKnown(ctx context.Context, by Caller, name, action string, edit func(syncTable, Sync) error) error {
-	_, err := s.change(ctx, by, syncChange{name: name, action: action, edit: func(t syncTable) error {
-		entry, exists := t[name]
-		if !exists {
-			return unknownSync(name)
-		}
-		return edit(t, entry)
-	}})
+	_, err := s.change(ctx, by, syncChange{
+		name:   name,
+		action: action,
+		edit: func(t syncTable) error {
+			entry, exists := t[name]
+			if !exists {
+				return unknownSync(name)
+			}
+			return edit(t, entry)
+		},
+	})
 	return err
 }
 
 func unknownSync(name string) *Error {
-	return &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceType("sync"), Field: "name", Value: name,
-		Message: fmt.Sprintf("there is no sync %q", name), Fix: `"pemba sync list" shows the syncs of a tenant`}
+	return &Error{
+		Reason:  apierr.ResourceNotFound,
+		Detail:  apierr.ResourceType("sync"),
+		Field:   "name",
+		Value:   name,
+		Message: fmt.Sprintf("there is no sync %q", name),
+		Fix:     `"pemba sync list" shows the syncs of a tenant`,
+	}
 }
 
 // A syncChange changes the state of one sync.
@@ -319,8 +371,13 @@ type syncChange struct {
 func (s Syncs) change(ctx context.Context, by Caller, change syncChange) (token string, err error) {
 	tn := s.tenant
 	if !store.ValidTenant(change.name) {
-		return "", &Error{Reason: apierr.InvalidField, Field: "name", Value: change.name,
-			Message: fmt.Sprintf("%q is not a valid name of a sync", truncate(change.name)), Fix: "use a name that a tenant could have, such as shop"}
+		return "", &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "name",
+			Value:   change.name,
+			Message: fmt.Sprintf("%q is not a valid name of a sync", truncate(change.name)),
+			Fix:     "use a name that a tenant could have, such as shop",
+		}
 	}
 	for range maxRevalidations {
 		v, err := tn.view(ctx, Consistency{Mode: Latest})
@@ -340,8 +397,12 @@ func (s Syncs) change(ctx context.Context, by Caller, change syncChange) (token 
 		case out.Code != store.CodePrecondition && out.Code != store.CodeHorizon:
 			return "", outcomeError(out, &c)
 		case c.Preconditions[out.Index].Record == fenceKey(change.name):
-			return "", &Error{Reason: apierr.SyncFenced, Field: "if_unchanged_since",
-				Message: fmt.Sprintf("the sync %q may have registered or written since this token", change.name), Fix: "compare all tuples again"}
+			return "", &Error{
+				Reason:  apierr.SyncFenced,
+				Field:   "if_unchanged_since",
+				Message: fmt.Sprintf("the sync %q may have registered or written since this token", change.name),
+				Fix:     "compare all tuples again",
+			}
 		}
 	}
 	return "", &Error{Reason: apierr.ConcurrentChange, Message: "the syncs of the tenant keep changing", Fix: "try again later"}
@@ -363,7 +424,12 @@ func (change *syncChange) command(v store.View, by Caller, now int64) (store.Com
 		return store.Command{}, internal(err)
 	}
 	c := store.Command{
-		Kind: store.KindWrite, Tenant: v.Tenant(), Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Reason: by.Reason,
+		Kind:          store.KindWrite,
+		Tenant:        v.Tenant(),
+		Incarnation:   v.Incarnation(),
+		Actor:         by.Name,
+		Address:       by.Address,
+		Reason:        by.Reason,
 		Preconditions: []store.Precondition{{Kind: store.PreRecordUnchanged, Record: syncTableRecord, Since: v.Revision()}},
 		Records: []store.RecordUpdate{
 			// Delete a record that never exists. The audit trail lists the keys of deleted records, so this

@@ -83,7 +83,10 @@ func (s SyncAge) requireUnused(g *graph.Graph, typ, permission string) error {
 	if !g.DependsOnAny(typ, permission, s.hasRelation) {
 		return nil
 	}
-	return &Error{Reason: apierr.SyncStale, Metadata: map[string]string{"sync": s.Name},
-		Message: fmt.Sprintf("%s#%s depends on the sync %q, which is %v old and has a max_age of %v", typ, permission, s.Name, s.Age.Round(time.Second), s.MaxAge),
-		Fix:     fmt.Sprintf(`repair the fault that "pemba sync list" shows; in an emergency, "pemba sync release %s" lifts the limit`, s.Name)}
+	return &Error{
+		Reason:   apierr.SyncStale,
+		Metadata: map[string]string{"sync": s.Name},
+		Message:  fmt.Sprintf("%s#%s depends on the sync %q, which is %v old and has a max_age of %v", typ, permission, s.Name, s.Age.Round(time.Second), s.MaxAge),
+		Fix:      fmt.Sprintf(`repair the fault that "pemba sync list" shows; in an emergency, "pemba sync release %s" lifts the limit`, s.Name),
+	}
 }

@@ -113,7 +113,11 @@ func (s Syncs) Report(ctx context.Context, by Caller, fence SyncFence, completeA
 		report.Faults = append(report.Faults, strings.ToValidUTF8(fault[:min(len(fault), maxSyncFaultBytes)], ""))
 	}
 	c := store.Command{
-		Kind: store.KindWrite, Tenant: v.Tenant(), Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address,
+		Kind:          store.KindWrite,
+		Tenant:        v.Tenant(),
+		Incarnation:   v.Incarnation(),
+		Actor:         by.Name,
+		Address:       by.Address,
 		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: fenceKey(fence.Name), Value: fence.value()}},
 		Records:       []store.RecordUpdate{report.update(fence.Name)},
 		// Count as a revocation, so that a sync can still report its problems when the store is full.

@@ -42,10 +42,14 @@ func (tn *Tenant) requireSyncsFit(ctx context.Context, v store.View, old, next *
 				return err
 			}
 			if misfit := entry.requireFit(next, shape); misfit != nil && entry.requireFit(old, shape) == nil {
-				return &Error{Reason: apierr.SchemaBreaksSync, Field: "schema", Metadata: map[string]string{"sync": name, "shape": shape},
-					Message: fmt.Sprintf("this schema would break the sync %q: %v", name, misfit),
+				return &Error{
+					Reason:   apierr.SchemaBreaksSync,
+					Field:    "schema",
+					Metadata: map[string]string{"sync": name, "shape": shape},
+					Message:  fmt.Sprintf("this schema would break the sync %q: %v", name, misfit),
 					Fix: fmt.Sprintf(`first apply a file that fits both schemas, or release the relation from the sync with "pemba sync release %s --relation '%s'"`,
-						name, shape)}
+						name, shape),
+				}
 			}
 		}
 	}

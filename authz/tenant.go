@@ -101,12 +101,22 @@ func (s *Service) openNew(ctx context.Context, name string) (Tenant, error) {
 	case tenantname.Name(name).IsReserved():
 		return Tenant{}, reservedName(name)
 	case !store.ValidTenant(name):
-		return Tenant{}, &Error{Reason: apierr.InvalidField, Field: "tenant", Value: name,
-			Message: "invalid tenant name", Fix: "use 1 to 64 letters, digits, '-', '_' and '.', a letter or digit first"}
+		return Tenant{}, &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "tenant",
+			Value:   name,
+			Message: "invalid tenant name",
+			Fix:     "use 1 to 64 letters, digits, '-', '_' and '.', a letter or digit first",
+		}
 	case !PrivilegesOf(ctx).MayUse(name):
 		// The error is the same whether or not the tenant exists.
-		return Tenant{}, &Error{Reason: apierr.TenantOutOfScope, Field: "tenant", Value: name,
-			Message: fmt.Sprintf("the caller may not create a tenant %q", name), Fix: "use a name that \"pemba whoami\" shows, or another key"}
+		return Tenant{}, &Error{
+			Reason:  apierr.TenantOutOfScope,
+			Field:   "tenant",
+			Value:   name,
+			Message: fmt.Sprintf("the caller may not create a tenant %q", name),
+			Fix:     "use a name that \"pemba whoami\" shows, or another key",
+		}
 	}
 	// Create exactly this name, without substituting Privileges.Default.
 	return s.findLog(ctx, tenantName{stored: name, shown: name}, commitlog.Directory.Open)
@@ -140,8 +150,13 @@ func resolveName(ctx context.Context, requested string) (tenantName, error) {
 }
 
 func reservedName(name string) *Error {
-	return &Error{Reason: apierr.TenantReserved, Field: "tenant", Value: name,
-		Message: "tenants whose names begin with \"_\" are reserved", Fix: "use another name"}
+	return &Error{
+		Reason:  apierr.TenantReserved,
+		Field:   "tenant",
+		Value:   name,
+		Message: "tenants whose names begin with \"_\" are reserved",
+		Fix:     "use another name",
+	}
 }
 
 // Retrying returns a copy of tn that retries writes, for protocols that have no request IDs. It gives each

@@ -44,8 +44,12 @@ type TenantQuota struct {
 // a number of bytes, NoQuota or DefaultQuota.
 func (s *Service) SetTenantQuota(ctx context.Context, by Caller, tenant string, maxSize int64) (TenantQuota, error) {
 	if maxSize < NoQuota || (maxSize > DefaultQuota && maxSize < admission.MinLimit) {
-		return TenantQuota{}, &Error{Reason: apierr.InvalidField, Field: "max_size_bytes",
-			Message: "the quota is in bytes and too small", Fix: "use at least 64 KiB"}
+		return TenantQuota{}, &Error{
+			Reason:  apierr.InvalidField,
+			Field:   "max_size_bytes",
+			Message: "the quota is in bytes and too small",
+			Fix:     "use at least 64 KiB",
+		}
 	}
 	// Check that the tenant exists, so that a misspelled name does not look like success.
 	if _, err := s.TenantQuota(ctx, tenant); err != nil {
@@ -103,8 +107,12 @@ func (s *Service) quotaOf(tenant string) (TenantQuota, error) {
 	v, err := quotas.View(QuotasTenant, 0)
 	if err != nil {
 		// The node is loading the quotas, or has found them corrupt.
-		return TenantQuota{}, &Error{Reason: apierr.NodeNotReady, Message: "this node cannot read the limits of the tenants at the moment",
-			Fix: "try another node, or try again later", Err: err}
+		return TenantQuota{}, &Error{
+			Reason:  apierr.NodeNotReady,
+			Message: "this node cannot read the limits of the tenants at the moment",
+			Fix:     "try another node, or try again later",
+			Err:     err,
+		}
 	}
 	if value, _, ok := v.Record(maxSizeKey + tenant); ok {
 		// SetTenantQuota has written the value, so it is a valid number.
@@ -218,9 +226,13 @@ func (l *openLog) requireFewerTenants(ctx context.Context, name string, limit in
 		}
 	}
 	if count >= limit {
-		return &Error{Reason: apierr.QuotaExceeded, Detail: apierr.LimitName("tenants"), Limit: int64(limit),
+		return &Error{
+			Reason:  apierr.QuotaExceeded,
+			Detail:  apierr.LimitName("tenants"),
+			Limit:   int64(limit),
 			Message: fmt.Sprintf("the caller has %d tenants, and its limit is %d", count, limit),
-			Fix:     `delete a tenant, or ask the operator to raise "max-tenants=" in the server's keys file`}
+			Fix:     `delete a tenant, or ask the operator to raise "max-tenants=" in the server's keys file`,
+		}
 	}
 	return nil
 }

@@ -79,7 +79,12 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 		}
 		// The command may reach the log long after its caller has given up. It must not delete a later tenant of this name.
 		_, err := s.own.propose(ctx, store.Command{
-			Kind: store.KindDeleteTenant, Tenant: tenant, Incarnation: existing.Incarnation, Actor: by.Name, Address: by.Address, Reason: by.Reason,
+			Kind:        store.KindDeleteTenant,
+			Tenant:      tenant,
+			Incarnation: existing.Incarnation,
+			Actor:       by.Name,
+			Address:     by.Address,
+			Reason:      by.Reason,
 		})
 		if !hasReason(err, apierr.TenantNotFound) {
 			return err
@@ -137,8 +142,14 @@ func (tn *Tenant) Load(ctx context.Context, by Caller, source string, constraint
 		return false, err
 	}
 	c := store.Command{
-		Kind: store.KindWrite, Tenant: tn.name.stored, Incarnation: v.Incarnation(),
-		Actor: by.Name, Address: by.Address, Reason: by.Reason, Updates: updates, Records: records,
+		Kind:        store.KindWrite,
+		Tenant:      tn.name.stored,
+		Incarnation: v.Incarnation(),
+		Actor:       by.Name,
+		Address:     by.Address,
+		Reason:      by.Reason,
+		Updates:     updates,
+		Records:     records,
 		// Without a value, this precondition requires that the record does not exist.
 		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: store.SchemaRecord}},
 	}

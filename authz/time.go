@@ -64,10 +64,15 @@ func (l *openLog) requireBansInEffect(ctx context.Context, g *graph.Graph, updat
 			continue
 		}
 		key := u.Tuple.Key().String()
-		return &Error{Reason: apierr.InvalidState, Detail: apierr.Case("tuple_already_expired"), Field: fmt.Sprintf("updates[%d].tuple.expires", i), Value: key,
+		return &Error{
+			Reason: apierr.InvalidState,
+			Detail: apierr.Case("tuple_already_expired"),
+			Field:  fmt.Sprintf("updates[%d].tuple.expires", i),
+			Value:  key,
 			Message: fmt.Sprintf("%s would have no effect, because the cluster's time is %v ahead of its clocks, at %s",
 				truncate(key), now.Ahead().Round(time.Second), unixnano.Format(now.Time())),
-			Fix: `write the tuple with a later expiry or without one, and let an operator run "pemba cluster status"`}
+			Fix: `write the tuple with a later expiry or without one, and let an operator run "pemba cluster status"`,
+		}
 	}
 	return nil
 }
@@ -198,12 +203,19 @@ func (s *Service) ResetTime(ctx context.Context, by Caller, confirmed time.Durat
 		return err
 	}
 	if now.Ahead() <= clock.Tolerance || now.Ahead()-clock.Tolerance > confirmed {
-		return &Error{Reason: apierr.InvalidState, Fix: `run "pemba cluster reset-time" again`,
-			Message: fmt.Sprintf("the watermark is now %v ahead of the clock, not %v", now.Ahead().Round(time.Second), confirmed.Round(time.Second))}
+		return &Error{
+			Reason:  apierr.InvalidState,
+			Fix:     `run "pemba cluster reset-time" again`,
+			Message: fmt.Sprintf("the watermark is now %v ahead of the clock, not %v", now.Ahead().Round(time.Second), confirmed.Round(time.Second)),
+		}
 	}
 	out, err := s.cluster.Propose(ctx, store.Command{
-		Kind: store.KindResetTime, Actor: by.Name, Address: by.Address, Reason: by.Reason,
-		Time: now.Wall, Watermark: store.Watermark{Resets: now.Watermark.Resets + 1, Time: now.Wall},
+		Kind:      store.KindResetTime,
+		Actor:     by.Name,
+		Address:   by.Address,
+		Reason:    by.Reason,
+		Time:      now.Wall,
+		Watermark: store.Watermark{Resets: now.Watermark.Resets + 1, Time: now.Wall},
 	})
 	if err := errors.Join(err, out.Err()); err != nil {
 		return OperationError(err)

@@ -235,8 +235,14 @@ func (tn *Tenant) writeCommand(ctx context.Context, by Caller, r WriteRequest) (
 // writeCommandAt is like writeCommand, but validates r against the schema of the view v.
 func (tn *Tenant) writeCommandAt(ctx context.Context, v store.View, by Caller, r WriteRequest) (c store.Command, err error) {
 	c = store.Command{
-		Kind: store.KindWrite, Tenant: tn.name.stored, Incarnation: v.Incarnation(),
-		Actor: by.Name, Address: by.Address, Reason: by.Reason, RequestID: r.RequestID, Updates: r.Updates,
+		Kind:        store.KindWrite,
+		Tenant:      tn.name.stored,
+		Incarnation: v.Incarnation(),
+		Actor:       by.Name,
+		Address:     by.Address,
+		Reason:      by.Reason,
+		RequestID:   r.RequestID,
+		Updates:     r.Updates,
 	}
 	// Fill in the whole command before validating it. If validation fails, earlierOutcome needs the complete
 	// command to recognize a retry.
@@ -344,8 +350,13 @@ func checkEach(ctx context.Context, scheduler *work.Scheduler, g *graph.Graph, u
 		}
 		if hasDuplicate && i == duplicate {
 			key := updates[i].Tuple.Key().String()
-			return &Error{Reason: apierr.DuplicateUpdate, Field: fmt.Sprintf("updates[%d].tuple", i), Value: key,
-				Message: fmt.Sprintf("%s is also changed by updates[%d]", truncate(key), first), Fix: "change each tuple only once in a write"}
+			return &Error{
+				Reason:  apierr.DuplicateUpdate,
+				Field:   fmt.Sprintf("updates[%d].tuple", i),
+				Value:   key,
+				Message: fmt.Sprintf("%s is also changed by updates[%d]", truncate(key), first),
+				Fix:     "change each tuple only once in a write",
+			}
 		}
 	}
 	return nil
@@ -497,8 +508,13 @@ func outcomeError(o store.Outcome, c *store.Command) *Error {
 	case store.CodeNotSingle, store.CodeCycle, store.CodeTooDeep:
 		return rejectedUpdate(o.Code, o.Index, c.Updates[o.Index].Tuple)
 	case store.CodeTooManyFollowed:
-		return &Error{Reason: apierr.ConstraintViolation, Detail: apierr.Case("acyclic_relation"), Field: "updates", Fix: "send fewer updates in each write",
-			Message: "the acyclic relations lead upwards from these tuples through too many objects for one write"}
+		return &Error{
+			Reason:  apierr.ConstraintViolation,
+			Detail:  apierr.Case("acyclic_relation"),
+			Field:   "updates",
+			Fix:     "send fewer updates in each write",
+			Message: "the acyclic relations lead upwards from these tuples through too many objects for one write",
+		}
 	case store.CodePrecondition:
 		if o.Index < len(c.Preconditions) {
 			if name, isFence := strings.CutPrefix(c.Preconditions[o.Index].Record, fencePrefix); isFence {

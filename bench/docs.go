@@ -322,6 +322,9 @@ func (s *docs) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 }
 
 func (s *docs) scratch(object, subject string) tuple.Tuple {
-	return tuple.Tuple{Object: tuple.Object{Type: "document", ID: object}, Relation: "viewer",
-		Subject: tuple.Subject{Type: "user", ID: subject}}
+	return tuple.Tuple{
+		Object:   tuple.Object{Type: "document", ID: object},
+		Relation: "viewer",
+		Subject:  tuple.Subject{Type: "user", ID: subject},
+	}
 }

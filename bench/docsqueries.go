@@ -35,7 +35,10 @@ func (s *docs) query(n uint64) Query {
 		user = s.member(c, s.grantee(c, document, permission, &d), &d)
 	}
 	return Query{
-		Object: s.object(c, "document", 'd', document), Permission: permission, Subject: s.user(c, user), part: c,
+		Object:     s.object(c, "document", 'd', document),
+		Permission: permission,
+		Subject:    s.user(c, user),
+		part:       c,
 	}
 }
 

@@ -313,8 +313,13 @@ func (w *drawing) subjectTypes(ctx context.Context) (types []string, err error) 
 // returns the length of the list.
 func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, err error) {
 	stream, err := pb.NewPermissionServiceClient(w.Conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
-		Tenant: w.Tenant, Object: &pb.Object{Type: w.Type, Id: object}, Permission: w.Permission, SubjectType: typ, Limit: drawSubjects,
-		IncludeConditional: true, IncludeErrors: true,
+		Tenant:             w.Tenant,
+		Object:             &pb.Object{Type: w.Type, Id: object},
+		Permission:         w.Permission,
+		SubjectType:        typ,
+		Limit:              drawSubjects,
+		IncludeConditional: true,
+		IncludeErrors:      true,
 	})
 	if err != nil {
 		return 0, err

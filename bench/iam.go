@@ -107,6 +107,9 @@ func (s *iam) tupleSource(part int) func(tuple.Object) []tuple.Tuple {
 // scratch returns a tuple that grants a role on an instance. Nothing else refers to the instance or the user,
 // so the tuple affects no query.
 func (s *iam) scratch(object, subject string) tuple.Tuple {
-	return tuple.Tuple{Object: tuple.Object{Type: "instance", ID: object}, Relation: "compute_operator",
-		Subject: tuple.Subject{Type: "user", ID: subject}}
+	return tuple.Tuple{
+		Object:   tuple.Object{Type: "instance", ID: object},
+		Relation: "compute_operator",
+		Subject:  tuple.Subject{Type: "user", ID: subject},
+	}
 }

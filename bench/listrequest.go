@@ -27,8 +27,11 @@ type listRequest struct {
 
 func newListRequest(l *Load, op Op, conn grpc.ClientConnInterface, source *Source, random *rand.Rand) *listRequest {
 	return &listRequest{
-		op: op, client: pb.NewPermissionServiceClient(conn), source: source, load: l,
-		list: listing{population: source.population, op: op, random: random},
+		op:     op,
+		client: pb.NewPermissionServiceClient(conn),
+		source: source,
+		load:   l,
+		list:   listing{population: source.population, op: op, random: random},
 	}
 }
 
@@ -48,9 +51,15 @@ func (r *listRequest) read(ctx context.Context) error {
 	q := &r.query
 	if r.op == ListObjects {
 		stream, err := r.client.ListObjects(ctx, &pb.ListObjectsRequest{
-			Tenant: r.load.Tenant, Type: q.Object.Type, Permission: q.Permission, Subject: tuplepb.Subject(q.Subject),
-			ContextJson: q.context(), ContextualTuples: q.contextualTuples(), Consistency: r.load.Consistency,
-			IncludeConditional: true, IncludeErrors: true,
+			Tenant:             r.load.Tenant,
+			Type:               q.Object.Type,
+			Permission:         q.Permission,
+			Subject:            tuplepb.Subject(q.Subject),
+			ContextJson:        q.context(),
+			ContextualTuples:   q.contextualTuples(),
+			Consistency:        r.load.Consistency,
+			IncludeConditional: true,
+			IncludeErrors:      true,
 		})
 		if err != nil {
 			return err
@@ -58,10 +67,16 @@ func (r *listRequest) read(ctx context.Context) error {
 		return readList(&r.list, stream, (*pb.ListObjectsResponse).GetObjects)
 	}
 	stream, err := r.client.ListSubjects(ctx, &pb.ListSubjectsRequest{
-		Tenant: r.load.Tenant, Object: &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
-		Permission: q.Permission, SubjectType: q.Subject.Type, SubjectRelation: q.Subject.Relation,
-		ContextJson: q.context(), ContextualTuples: q.contextualTuples(), Consistency: r.load.Consistency,
-		IncludeConditional: true, IncludeErrors: true,
+		Tenant:             r.load.Tenant,
+		Object:             &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
+		Permission:         q.Permission,
+		SubjectType:        q.Subject.Type,
+		SubjectRelation:    q.Subject.Relation,
+		ContextJson:        q.context(),
+		ContextualTuples:   q.contextualTuples(),
+		Consistency:        r.load.Consistency,
+		IncludeConditional: true,
+		IncludeErrors:      true,
 	})
 	if err != nil {
 		return err

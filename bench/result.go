@@ -107,8 +107,13 @@ func (r *Result) successShare() float64 {
 // result summarizes t for a run of a given duration.
 func (t *stats) result(callers int, took time.Duration) Result {
 	r := Result{
-		Op: t.op, Callers: callers,
-		Requests: t.requests, Items: t.items, Overloaded: t.overloaded, Failed: t.failed, Invalid: t.invalid,
+		Op:             t.op,
+		Callers:        callers,
+		Requests:       t.requests,
+		Items:          t.items,
+		Overloaded:     t.overloaded,
+		Failed:         t.failed,
+		Invalid:        t.invalid,
 		Seconds:        took.Seconds(),
 		PerSecond:      float64(t.requests) / took.Seconds(),
 		ItemsPerSecond: float64(t.items) / took.Seconds(),

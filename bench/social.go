@@ -235,6 +235,9 @@ func (s *social) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 }
 
 func (s *social) scratch(object, subject string) tuple.Tuple {
-	return tuple.Tuple{Object: tuple.Object{Type: "post", ID: object}, Relation: "tagged",
-		Subject: tuple.Subject{Type: "user", ID: subject}}
+	return tuple.Tuple{
+		Object:   tuple.Object{Type: "post", ID: object},
+		Relation: "tagged",
+		Subject:  tuple.Subject{Type: "user", ID: subject},
+	}
 }

@@ -107,7 +107,10 @@ func (r *reference) decide(q *Query) pb.Decision {
 	world := *r.world
 	world.Tuples = r.reachable(q)
 	table := oracle.Solve(&world, &graph.Query{
-		Object: q.Object, Permission: q.Permission, Subjects: []tuple.Subject{q.Subject}, Now: time.Now().UnixNano(),
+		Object:     q.Object,
+		Permission: q.Permission,
+		Subjects:   []tuple.Subject{q.Subject},
+		Now:        time.Now().UnixNano(),
 	})
 	switch table[oracle.Atom{Object: q.Object, Relation: q.Permission}].Value() {
 	case oracle.Allowed:

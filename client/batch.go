@@ -220,8 +220,12 @@ func (b *batch) setResults(p *pb.BatchCheckResponse) {
 	for i, r := range p.GetResults() {
 		if r.GetError() == nil {
 			b.results[i] = CheckResult{
-				Decision: decisionFrom(r.GetDecision()), MissingContext: append([]string(nil), r.GetMissingContext()...),
-				Steps: int(r.GetCost().GetSteps()), Reads: int(r.GetCost().GetReads()), ConsistencyToken: token, DecisionTime: now,
+				Decision:         decisionFrom(r.GetDecision()),
+				MissingContext:   append([]string(nil), r.GetMissingContext()...),
+				Steps:            int(r.GetCost().GetSteps()),
+				Reads:            int(r.GetCost().GetReads()),
+				ConsistencyToken: token,
+				DecisionTime:     now,
 			}
 		}
 	}

@@ -127,9 +127,12 @@ func (c *Client) checkAt(ctx context.Context, r *Check, who caller, consistency 
 
 func checkResultFrom(p *pb.CheckResponse) (CheckResult, error) {
 	a := CheckResult{
-		Decision: decisionFrom(p.GetDecision()), MissingContext: p.GetMissingContext(),
-		Steps: int(p.GetCost().GetSteps()), Reads: int(p.GetCost().GetReads()),
-		ConsistencyToken: p.GetConsistencyToken(), DecisionTime: p.GetDecisionTime().AsTime(),
+		Decision:         decisionFrom(p.GetDecision()),
+		MissingContext:   p.GetMissingContext(),
+		Steps:            int(p.GetCost().GetSteps()),
+		Reads:            int(p.GetCost().GetReads()),
+		ConsistencyToken: p.GetConsistencyToken(),
+		DecisionTime:     p.GetDecisionTime().AsTime(),
 	}
 	return a, a.Decision.requireKnown()
 }
@@ -231,14 +234,19 @@ func (c *Client) splitBatch(checks []Check) (requests []*pb.BatchCheckRequest, e
 			return nil, err
 		}
 		items[i] = &pb.BatchCheckItem{
-			Object: tuplepb.Object(check.Object), Permission: check.Permission, Subject: tuplepb.Subject(check.Subject), ContextJson: contextJSON,
+			Object:      tuplepb.Object(check.Object),
+			Permission:  check.Permission,
+			Subject:     tuplepb.Subject(check.Subject),
+			ContextJson: contextJSON,
 		}
 		size += items[i].SizeVT()
 		isFull := i+1-start == maxBatchChecks || size >= maxBatchBytes
 		if isFull || i+1 == len(checks) || !(Internal{}).HaveSameContextualTuples(check, &checks[i+1]) {
 			requests = append(requests, &pb.BatchCheckRequest{
-				Tenant: c.tenant(check.Tenant), Items: items[start : i+1],
-				ContextualTuples: tuplepb.Tuples(check.ContextualTuples), ContextualRelations: check.ContextualRelations,
+				Tenant:              c.tenant(check.Tenant),
+				Items:               items[start : i+1],
+				ContextualTuples:    tuplepb.Tuples(check.ContextualTuples),
+				ContextualRelations: check.ContextualRelations,
 			})
 			start, size = i+1, 0
 		}
@@ -274,8 +282,10 @@ func batchFrom(p *pb.BatchCheckResponse, offset, count int) (BatchCheckResponse,
 	a.Results = make([]BatchCheckResult, count)
 	for i, r := range p.GetResults() {
 		result := BatchCheckResult{
-			Decision: decisionFrom(r.GetDecision()), MissingContext: append([]string(nil), r.GetMissingContext()...),
-			Steps: int(r.GetCost().GetSteps()), Reads: int(r.GetCost().GetReads()),
+			Decision:       decisionFrom(r.GetDecision()),
+			MissingContext: append([]string(nil), r.GetMissingContext()...),
+			Steps:          int(r.GetCost().GetSteps()),
+			Reads:          int(r.GetCost().GetReads()),
 		}
 		switch {
 		case r.GetError() != nil:

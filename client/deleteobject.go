@@ -66,7 +66,10 @@ func (c *Client) DeleteObject(ctx context.Context, r DeleteObjectRequest) (Delet
 	request := &pb.DeleteObjectRequest{Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), AllowAccessGain: r.AllowAccessGain, DryRun: r.DryRun}
 	var result DeleteObjectResult
 	stream := &failover.Stream[pb.DeleteObjectResponse]{
-		IdleTimeout: cmp.Or(r.Timeout, removalTimeout), IsChange: !r.DryRun, IsReadOnly: r.DryRun, CannotResume: true,
+		IdleTimeout:  cmp.Or(r.Timeout, removalTimeout),
+		IsChange:     !r.DryRun,
+		IsReadOnly:   r.DryRun,
+		CannotResume: true,
 	}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteObjectResponse], error) {
 		return pb.NewTupleServiceClient(conn).DeleteObject(ctx, request)

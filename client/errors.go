@@ -135,8 +135,14 @@ func errorOf(addr string, err error) *Error {
 // itemError converts the error of one item in a batch or list to an *Error.
 func itemError(p *pb.Error) *Error {
 	e := &Error{
-		Code: codes.Code(p.GetCode()), Reason: Reason(p.GetReason()), Message: p.GetMessage(),
-		Field: p.GetField(), Value: p.GetValue(), Fix: p.GetFix(), RetryDelay: p.GetRetryDelay().AsDuration(), Metadata: p.GetMetadata(),
+		Code:       codes.Code(p.GetCode()),
+		Reason:     Reason(p.GetReason()),
+		Message:    p.GetMessage(),
+		Field:      p.GetField(),
+		Value:      p.GetValue(),
+		Fix:        p.GetFix(),
+		RetryDelay: p.GetRetryDelay().AsDuration(),
+		Metadata:   p.GetMetadata(),
 	}
 	if e.Fix != "" {
 		e.Message = strings.TrimSuffix(e.Message, ": "+e.Fix)

@@ -46,7 +46,9 @@ func (c *Client) Explain(ctx context.Context, check Check, options ...ExplainOpt
 			return "", err
 		}
 		request := &pb.ExplainRequest{
-			Check: message, IncludeRemedies: slices.Contains(options, ExplainRemedies), IncludeOrigins: slices.Contains(options, ExplainOrigins),
+			Check:           message,
+			IncludeRemedies: slices.Contains(options, ExplainRemedies),
+			IncludeOrigins:  slices.Contains(options, ExplainOrigins),
 		}
 		reply, err := c.read(ctx, c.queryPolicy(consistency), pb.PermissionService_Explain_FullMethodName, request, new(pb.ExplainResponse))
 		if err != nil {

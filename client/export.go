@@ -39,10 +39,14 @@ type ExportPart struct {
 // an *Error and ends the export, which is then incomplete.
 func (c *Client) Export(ctx context.Context, r ExportRequest) iter.Seq2[ExportPart, error] {
 	return list(ctx, c, listStream[pb.ExportResponse, ExportPart]{
-		tenant: r.Tenant, consistency: r.Consistency,
+		tenant:      r.Tenant,
+		consistency: r.Consistency,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ExportResponse], error) {
 			return pb.NewTupleServiceClient(conn).Export(ctx, &pb.ExportRequest{
-				Tenant: c.tenant(r.Tenant), Filter: optionalFilterMessage(r.Filter), Consistency: position.consistency.message(), Cursor: position.cursor,
+				Tenant:      c.tenant(r.Tenant),
+				Filter:      optionalFilterMessage(r.Filter),
+				Consistency: position.consistency.message(),
+				Cursor:      position.cursor,
 			})
 		},
 		read: func(m *pb.ExportResponse) (int, PageInfo) {

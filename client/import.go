@@ -200,8 +200,12 @@ func (im *importer) start(stream importStream) (*pb.ImportResponse, error) {
 	// it, or if this call has already made a batch durable.
 	r := im.request
 	start := &pb.ImportStart{
-		Tenant: r.Tenant, ImportId: r.ID, Resume: r.Resume || im.hasWritten, Restoring: r.Restoring,
-		AllowOlderModels: r.AllowOlderModels, AllowEpochExpiry: r.AllowEpochExpiry,
+		Tenant:           r.Tenant,
+		ImportId:         r.ID,
+		Resume:           r.Resume || im.hasWritten,
+		Restoring:        r.Restoring,
+		AllowOlderModels: r.AllowOlderModels,
+		AllowEpochExpiry: r.AllowEpochExpiry,
 	}
 	err := stream.Send(&pb.ImportRequest{Part: &pb.ImportRequest_Start{Start: start}})
 	// If Send returns io.EOF, Recv returns the actual error.

@@ -55,9 +55,12 @@ func StreamInterceptor(c Checker, rules Rules) grpc.StreamServerInterceptor {
 		if rule := rules[info.FullMethod]; rule.Check != nil && !info.IsClientStream {
 			// Check the request when it is received. That is early enough, because gRPC's generated code
 			// receives the request before it calls the handler.
-			return method(service, &checkedStream{ServerStream: stream, check: func(request any) error {
-				return rules.authorize(stream.Context(), c, info.FullMethod, request)
-			}})
+			return method(service, &checkedStream{
+				ServerStream: stream,
+				check: func(request any) error {
+					return rules.authorize(stream.Context(), c, info.FullMethod, request)
+				},
+			})
 		}
 		if err := rules.authorize(stream.Context(), c, info.FullMethod, nil); err != nil {
 			return err

@@ -185,13 +185,27 @@ func (in Internal) ListObjects(ctx context.Context, r ObjectQuery, info *PageInf
 		return errorSeq[ListResult](err)
 	}
 	return list(ctx, c, listStream[pb.ListObjectsResponse, ListResult]{
-		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: info, isQuery: true,
+		tenant:      r.Tenant,
+		consistency: r.Consistency,
+		cursor:      r.Cursor,
+		limit:       r.Limit,
+		page:        info,
+		isQuery:     true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListObjects(ctx, &pb.ListObjectsRequest{
-				Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: tuplepb.Subject(r.Subject),
-				ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.ContextualTuples), ContextualRelations: r.ContextualRelations, IdPrefix: r.IDPrefix,
-				IncludeConditional: r.IncludeConditional, IncludeErrors: r.IncludeErrors,
-				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
+				Tenant:              c.tenant(r.Tenant),
+				Type:                r.Type,
+				Permission:          r.Permission,
+				Subject:             tuplepb.Subject(r.Subject),
+				ContextJson:         contextJSON,
+				ContextualTuples:    tuplepb.Tuples(r.ContextualTuples),
+				ContextualRelations: r.ContextualRelations,
+				IdPrefix:            r.IDPrefix,
+				IncludeConditional:  r.IncludeConditional,
+				IncludeErrors:       r.IncludeErrors,
+				Consistency:         position.consistency.message(),
+				Limit:               position.limit,
+				Cursor:              position.cursor,
 			})
 		},
 		read: func(m *pb.ListObjectsResponse) (int, PageInfo) {
@@ -235,17 +249,30 @@ func (in Internal) ListSubjects(ctx context.Context, r SubjectQuery, info *PageI
 		return errorSeq[ListResult](err)
 	}
 	return list(ctx, c, listStream[pb.ListSubjectsResponse, ListResult]{
-		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: info, isQuery: true,
+		tenant:      r.Tenant,
+		consistency: r.Consistency,
+		cursor:      r.Cursor,
+		limit:       r.Limit,
+		page:        info,
+		isQuery:     true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
 			// Lift the message size limit, because all exceptions to the wildcard arrive in one message and
 			// cannot be paginated.
 			anySize := grpc.MaxCallRecvMsgSize(math.MaxInt32)
 			return pb.NewPermissionServiceClient(conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
-				Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), Permission: r.Permission,
-				SubjectType: r.SubjectType, SubjectRelation: r.SubjectRelation, IdPrefix: r.IDPrefix,
-				ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.ContextualTuples),
-				IncludeConditional: r.IncludeConditional, IncludeErrors: r.IncludeErrors,
-				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
+				Tenant:             c.tenant(r.Tenant),
+				Object:             tuplepb.Object(r.Object),
+				Permission:         r.Permission,
+				SubjectType:        r.SubjectType,
+				SubjectRelation:    r.SubjectRelation,
+				IdPrefix:           r.IDPrefix,
+				ContextJson:        contextJSON,
+				ContextualTuples:   tuplepb.Tuples(r.ContextualTuples),
+				IncludeConditional: r.IncludeConditional,
+				IncludeErrors:      r.IncludeErrors,
+				Consistency:        position.consistency.message(),
+				Limit:              position.limit,
+				Cursor:             position.cursor,
 			}, anySize)
 		},
 		read: func(m *pb.ListSubjectsResponse) (int, PageInfo) {
@@ -312,11 +339,19 @@ func (in Internal) ReadTuples(ctx context.Context, r ReadTuplesRequest, info *Pa
 		filter.Subject = &pb.SubjectFilter{Type: r.Filter.SubjectType, Id: r.Filter.SubjectID, Relation: r.Filter.SubjectRelation, Ids: r.SubjectIDs}
 	}
 	return list(ctx, c, listStream[pb.ReadResponse, tuple.Tuple]{
-		tenant: r.Tenant, consistency: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: info,
+		tenant:      r.Tenant,
+		consistency: r.Consistency,
+		cursor:      r.Cursor,
+		limit:       r.Limit,
+		page:        info,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
 			return pb.NewTupleServiceClient(conn).Read(ctx, &pb.ReadRequest{
-				Tenant: c.tenant(r.Tenant), Filter: filter, IncludeExpired: r.IncludeExpired,
-				Consistency: position.consistency.message(), Limit: position.limit, Cursor: position.cursor,
+				Tenant:         c.tenant(r.Tenant),
+				Filter:         filter,
+				IncludeExpired: r.IncludeExpired,
+				Consistency:    position.consistency.message(),
+				Limit:          position.limit,
+				Cursor:         position.cursor,
 			})
 		},
 		read: func(m *pb.ReadResponse) (int, PageInfo) {
@@ -356,8 +391,11 @@ type listResponse interface {
 
 func pageFrom(m listResponse, cursor string) PageInfo {
 	return PageInfo{
-		ConsistencyToken: m.GetConsistencyToken(), Cursor: cursor, DecisionTime: m.GetDecisionTime().AsTime(),
-		OmittedCount: int(m.GetOmittedCount()), MissingContext: m.GetMissingContext(),
+		ConsistencyToken: m.GetConsistencyToken(),
+		Cursor:           cursor,
+		DecisionTime:     m.GetDecisionTime().AsTime(),
+		OmittedCount:     int(m.GetOmittedCount()),
+		MissingContext:   m.GetMissingContext(),
 	}
 }
 

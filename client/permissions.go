@@ -50,9 +50,15 @@ func (c *Client) ListPermissionsPage(ctx context.Context, r PermissionQuery) (Li
 	var page ListPage
 	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (string, error) {
 		reply, err := c.read(ctx, c.queryPolicy(consistency), pb.PermissionService_ListPermissions_FullMethodName, &pb.ListPermissionsRequest{
-			Tenant: c.tenant(r.Tenant), Object: tuplepb.Object(r.Object), Subject: tuplepb.Subject(r.Subject),
-			ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.ContextualTuples), ContextualRelations: r.ContextualRelations,
-			Consistency: consistency.message(), IncludeConditional: r.IncludeConditional, IncludeErrors: r.IncludeErrors,
+			Tenant:              c.tenant(r.Tenant),
+			Object:              tuplepb.Object(r.Object),
+			Subject:             tuplepb.Subject(r.Subject),
+			ContextJson:         contextJSON,
+			ContextualTuples:    tuplepb.Tuples(r.ContextualTuples),
+			ContextualRelations: r.ContextualRelations,
+			Consistency:         consistency.message(),
+			IncludeConditional:  r.IncludeConditional,
+			IncludeErrors:       r.IncludeErrors,
 		}, new(pb.ListPermissionsResponse))
 		if err != nil {
 			return "", err

@@ -134,9 +134,15 @@ func (in Internal) RowFilterMessage(r RowFilterRequest) (*pb.GetRowFilterRequest
 		return nil, invalidField("max_values", errNegativeLimit)
 	}
 	m := &pb.GetRowFilterRequest{
-		Tenant: in.client.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: tuplepb.Subject(r.Subject),
-		ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.ContextualTuples), ContextualRelations: r.ContextualRelations,
-		Columns: columns, MaxValues: uint32(min(r.MaxValues, math.MaxInt32)),
+		Tenant:              in.client.tenant(r.Tenant),
+		Type:                r.Type,
+		Permission:          r.Permission,
+		Subject:             tuplepb.Subject(r.Subject),
+		ContextJson:         contextJSON,
+		ContextualTuples:    tuplepb.Tuples(r.ContextualTuples),
+		ContextualRelations: r.ContextualRelations,
+		Columns:             columns,
+		MaxValues:           uint32(min(r.MaxValues, math.MaxInt32)),
 	}
 	if r.Within != nil {
 		m.Within = &pb.ColumnValues{Column: r.Within.Column, Ids: r.Within.IDs}
@@ -156,8 +162,12 @@ func (Internal) NewRowFilter(checker batchChecker, r RowFilterRequest, response 
 		return nil, err
 	}
 	return &RowFilter{
-		ConsistencyToken: response.GetConsistencyToken(), FallbackMessage: response.GetMessage(), MissingContext: response.GetMissingContext(),
-		root: root, request: r, checker: checker,
+		ConsistencyToken: response.GetConsistencyToken(),
+		FallbackMessage:  response.GetMessage(),
+		MissingContext:   response.GetMissingContext(),
+		root:             root,
+		request:          r,
+		checker:          checker,
 	}, nil
 }
 
@@ -278,9 +288,10 @@ func (f *RowFilter) Matches(row map[string][]string) bool {
 		}
 	}
 	return f.isInitialized() && foldNode(f.root, FoldFuncs[bool]{
-		In: test(true), NotIn: test(false),
-		Or:  func(operands []bool) bool { return slices.Contains(operands, true) },
-		And: func(operands []bool) bool { return !slices.Contains(operands, false) },
+		In:    test(true),
+		NotIn: test(false),
+		Or:    func(operands []bool) bool { return slices.Contains(operands, true) },
+		And:   func(operands []bool) bool { return !slices.Contains(operands, false) },
 	})
 }
 
@@ -307,8 +318,14 @@ func CheckPage[Row any](ctx context.Context, f *RowFilter, rows []Row, id func(R
 		if object := (tuple.Object{Type: r.Type, ID: id(row)}); tuple.ValidID(object.ID) {
 			checked = append(checked, row)
 			checks = append(checks, Check{
-				Tenant: r.Tenant, Object: object, Permission: r.Permission, Subject: r.Subject, Context: r.Context,
-				ContextualTuples: r.ContextualTuples, ContextualRelations: r.ContextualRelations, Consistency: r.Consistency,
+				Tenant:              r.Tenant,
+				Object:              object,
+				Permission:          r.Permission,
+				Subject:             r.Subject,
+				Context:             r.Context,
+				ContextualTuples:    r.ContextualTuples,
+				ContextualRelations: r.ContextualRelations,
+				Consistency:         r.Consistency,
 			})
 		}
 	}

@@ -129,7 +129,9 @@ func (c *Client) ReadSchema(ctx context.Context, r ReadSchemaRequest) (Schema, e
 		return Schema{}, err
 	}
 	return Schema{
-		Text: reply.GetSchema(), Constraints: constraintsFrom(reply.GetConstraints()),
-		ConsistencyToken: reply.GetConsistencyToken(), DecisionTime: reply.GetDecisionTime().AsTime(),
+		Text:             reply.GetSchema(),
+		Constraints:      constraintsFrom(reply.GetConstraints()),
+		ConsistencyToken: reply.GetConsistencyToken(),
+		DecisionTime:     reply.GetDecisionTime().AsTime(),
 	}, nil
 }

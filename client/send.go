@@ -186,8 +186,13 @@ func unknownChange(err error) *Error {
 func unknownOutcome(err error, operation, fix string) *Error {
 	last := errorOf("", err)
 	return &Error{
-		Code: codes.Unknown, Reason: ReasonUnknownOutcome, Addr: last.Addr, Fix: fix, Cause: last.Cause, MayHaveApplied: true,
-		Message: "the outcome of the " + operation + " is unknown; the last attempt failed: " + last.Message,
+		Code:           codes.Unknown,
+		Reason:         ReasonUnknownOutcome,
+		Addr:           last.Addr,
+		Fix:            fix,
+		Cause:          last.Cause,
+		MayHaveApplied: true,
+		Message:        "the outcome of the " + operation + " is unknown; the last attempt failed: " + last.Message,
 	}
 }
 

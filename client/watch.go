@@ -73,8 +73,11 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 		// token.
 		var part Revision
 		stream := &Stream[pb.TupleServiceClient, pb.WatchRequest, pb.WatchResponse]{
-			Stub: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Watch,
-			Kind: Endless, IdleTimeout: cmp.Or(r.IdleTimeout, watchIdleTimeout), OnDisconnect: r.OnDisconnect,
+			Stub:         pb.NewTupleServiceClient,
+			Method:       pb.TupleServiceClient.Watch,
+			Kind:         Endless,
+			IdleTimeout:  cmp.Or(r.IdleTimeout, watchIdleTimeout),
+			OnDisconnect: r.OnDisconnect,
 		}
 		stream.NextRequest = func() *pb.WatchRequest {
 			// A resumed stream sends an incomplete revision again from its beginning.
@@ -107,7 +110,8 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 func (r *Revision) add(m *pb.WatchResponse) {
 	for _, change := range m.GetChanges() {
 		r.Changes = append(r.Changes, Change{
-			Deleted: change.GetOperation() == pb.TupleChange_OPERATION_DELETED, Tuple: tuplepb.From(change.GetTuple()),
+			Deleted: change.GetOperation() == pb.TupleChange_OPERATION_DELETED,
+			Tuple:   tuplepb.From(change.GetTuple()),
 		})
 	}
 	r.SchemaChanged = r.SchemaChanged || m.GetSchemaChanged()

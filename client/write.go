@@ -248,8 +248,11 @@ func (c *Client) allowedMessage(field, tenant string, r *Check) (*pb.Preconditio
 		return nil, err
 	}
 	return &pb.Precondition_Allowed{
-		Object: tuplepb.Object(r.Object), Permission: r.Permission, Subject: tuplepb.Subject(r.Subject),
-		ContextJson: contextJSON, ContextualTuples: tuplepb.Tuples(r.ContextualTuples),
+		Object:           tuplepb.Object(r.Object),
+		Permission:       r.Permission,
+		Subject:          tuplepb.Subject(r.Subject),
+		ContextJson:      contextJSON,
+		ContextualTuples: tuplepb.Tuples(r.ContextualTuples),
 	}, nil
 }
 

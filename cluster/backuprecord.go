@@ -26,7 +26,9 @@ func (n *Node) SwapBackupRecord(ctx context.Context, old, value []byte) (bool, e
 		return false, err
 	}
 	out, err := n.Propose(ctx, store.Command{
-		Kind: store.KindWrite, Tenant: systemTenant, Actor: actor,
+		Kind:          store.KindWrite,
+		Tenant:        systemTenant,
+		Actor:         actor,
 		Records:       []store.RecordUpdate{{Key: backupKey, Value: value}},
 		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: backupKey, Value: old}},
 	})

@@ -69,8 +69,14 @@ type core struct {
 
 func newCore(cfg Config) *core {
 	n := &core{
-		cfg: cfg, log: cfg.Logger.With("node", cfg.NodeID), store: store.New(cfg.Store), clock: cfg.clock, process: newProcessID(),
-		ready: make(chan struct{}), startErr: make(chan error, 1), failed: make(chan struct{}),
+		cfg:      cfg,
+		log:      cfg.Logger.With("node", cfg.NodeID),
+		store:    store.New(cfg.Store),
+		clock:    cfg.clock,
+		process:  newProcessID(),
+		ready:    make(chan struct{}),
+		startErr: make(chan error, 1),
+		failed:   make(chan struct{}),
 	}
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	n.running, n.end = context.WithCancelCause(context.Background())

@@ -40,7 +40,11 @@ func (h *health) reportDisk(ctx context.Context, probe bool) (DiskReport, error)
 		return DiskReport{}, err
 	}
 	return DiskReport{
-		Member: h.termReport(), LastIndex: h.raft.LastIndex(), Latency: max(took, h.disk.Times().Latency()), IsLow: h.isDiskLow(), Available: available,
+		Member:    h.termReport(),
+		LastIndex: h.raft.LastIndex(),
+		Latency:   max(took, h.disk.Times().Latency()),
+		IsLow:     h.isDiskLow(),
+		Available: available,
 	}, nil
 }
 

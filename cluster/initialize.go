@@ -45,7 +45,11 @@ func (ms *membership) initCluster() error {
 		id = uuid.NewString()
 	}
 	_, err := ms.proposer.proposeLocal(store.Command{
-		Kind: store.KindInit, ClusterID: id, ClusterSecret: newSecret(), Tenant: DefaultTenant, Actor: actor,
+		Kind:          store.KindInit,
+		ClusterID:     id,
+		ClusterSecret: newSecret(),
+		Tenant:        DefaultTenant,
+		Actor:         actor,
 	})
 	return err
 }

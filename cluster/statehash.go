@@ -191,7 +191,9 @@ func (vf *verifier) writeSystemRecord(ctx context.Context, key, value string) er
 		return err
 	}
 	out, err := vf.proposer.propose(ctx, store.Command{
-		Kind: store.KindWrite, Tenant: systemTenant, Actor: actor,
+		Kind:    store.KindWrite,
+		Tenant:  systemTenant,
+		Actor:   actor,
 		Records: []store.RecordUpdate{{Key: key, Value: []byte(value)}},
 	})
 	if err != nil {

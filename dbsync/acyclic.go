@@ -142,7 +142,12 @@ func (c *Comparison) dropCycles(r *rules, h *store.Hierarchy, missing []int) {
 				problem = fmt.Sprintf("the relation is acyclic, and more than %d tuples lead upwards from the row", store.MaxFollowed)
 			}
 			c.BadRows = append(c.BadRows, BadRow{
-				Shape: t.Shape(), Object: t.Object.ID, Subject: t.Subject.ID, Problem: problem, HoldsBackGrants: !r.onlyGrants(t.Shape()), mayHeal: true,
+				Shape:           t.Shape(),
+				Object:          t.Object.ID,
+				Subject:         t.Subject.ID,
+				Problem:         problem,
+				HoldsBackGrants: !r.onlyGrants(t.Shape()),
+				mayHeal:         true,
 			})
 		}
 	}

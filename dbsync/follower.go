@@ -74,10 +74,12 @@ func NewFollower(c *client.Client, config FollowerConfig) *Follower {
 	config.CompareEvery = cmp.Or(config.CompareEvery, time.Hour)
 	config.ReportEvery = cmp.Or(config.ReportEvery, 10*time.Second)
 	return &Follower{
-		client: c, config: config,
+		client:   c,
+		config:   config,
 		log:      cmp.Or(config.Log, slog.New(slog.DiscardHandler)).With("sync", config.Name),
 		board:    statusBoard{status: Status{State: StateStarting}, currentAt: time.Now()},
-		warnings: map[string]bool{}, badRows: badRowSet{},
+		warnings: map[string]bool{},
+		badRows:  badRowSet{},
 	}
 }
 

@@ -46,9 +46,15 @@ type matcher struct {
 
 func newMatcher(r *rules, shape tuple.Shape, keys keySet, now time.Time) *matcher {
 	return &matcher{
-		rules: r, shape: shape, keys: keys, now: now.UnixNano(),
-		wanted: map[joinedPair]*condition{}, expired: map[pair]int64{}, conflicting: map[pair]int64{},
-		bad: map[pair]BadRow{}, undeclared: map[BadRow]bool{},
+		rules:       r,
+		shape:       shape,
+		keys:        keys,
+		now:         now.UnixNano(),
+		wanted:      map[joinedPair]*condition{},
+		expired:     map[pair]int64{},
+		conflicting: map[pair]int64{},
+		bad:         map[pair]BadRow{},
+		undeclared:  map[BadRow]bool{},
 	}
 }
 

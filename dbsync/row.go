@@ -54,9 +54,12 @@ func tupleOf(shape tuple.Shape, p pair, c condition) tuple.Tuple {
 		p.subject = tuple.Wildcard
 	}
 	return tuple.Tuple{
-		Object: tuple.Object{Type: shape.Type, ID: p.object}, Relation: shape.Relation,
-		Subject: tuple.Subject{Type: shape.SubjectType, ID: p.subject, Relation: shape.SubjectRelation},
-		Caveat:  c.caveat, Context: c.context, ExpireTime: unixnano.Expiry(c.expires),
+		Object:     tuple.Object{Type: shape.Type, ID: p.object},
+		Relation:   shape.Relation,
+		Subject:    tuple.Subject{Type: shape.SubjectType, ID: p.subject, Relation: shape.SubjectRelation},
+		Caveat:     c.caveat,
+		Context:    c.context,
+		ExpireTime: unixnano.Expiry(c.expires),
 	}
 }
 

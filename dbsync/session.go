@@ -100,7 +100,13 @@ func (f *Follower) newSession(ctx context.Context, db *postgres.DB) (*session, e
 		return nil, err
 	}
 	s := &session{
-		follower: f, db: db, database: database, file: installed.File, compared: postgres.Compared{}, stale: map[tuple.Shape][]Fault{}, workedAt: time.Now(),
+		follower: f,
+		db:       db,
+		database: database,
+		file:     installed.File,
+		compared: postgres.Compared{},
+		stale:    map[tuple.Shape][]Fault{},
+		workedAt: time.Now(),
 	}
 	s.destination, err = destinationOf(token)
 	if err != nil {

@@ -99,8 +99,13 @@ func (c *Comparison) dropSecondTuples(r *rules, stored map[tuple.Key]tuple.Subje
 		}
 		if first, isTaken := stored[key]; isTaken {
 			c.BadRows = append(c.BadRows, BadRow{
-				Shape: shape, Object: d.Tuple.Object.ID, Subject: d.Tuple.Subject.ID, HoldsBackGrants: !r.onlyGrants(shape), isSecond: true, mayHeal: true,
-				Problem: fmt.Sprintf("the relation is single, and the object has %s", first),
+				Shape:           shape,
+				Object:          d.Tuple.Object.ID,
+				Subject:         d.Tuple.Subject.ID,
+				HoldsBackGrants: !r.onlyGrants(shape),
+				isSecond:        true,
+				mayHeal:         true,
+				Problem:         fmt.Sprintf("the relation is single, and the object has %s", first),
 			})
 			continue
 		}

@@ -107,8 +107,13 @@ func (d *derivation) isCertain() bool { return d != nil && d.doubt == noDoubt }
 // uses d.
 func (s *pathSearch) extend(d *derivation, u use) *derivation {
 	out := &derivation{
-		of: u.by.part, branch: u.branch, below: [2]*derivation{d},
-		paths: d.paths, bans: d.bans, doubt: d.doubt | u.doubt, isTruncated: d.isTruncated,
+		of:          u.by.part,
+		branch:      u.branch,
+		below:       [2]*derivation{d},
+		paths:       d.paths,
+		bans:        d.bans,
+		doubt:       d.doubt | u.doubt,
+		isTruncated: d.isTruncated,
 	}
 	if u.ban != nil {
 		out.bans = appendNew(out.bans, []*ban{u.ban}, s.w.g.thresholds.MaxGrantPaths, &out.isTruncated)

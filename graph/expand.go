@@ -46,8 +46,14 @@ const MaxShownContexts = 2 << 20
 //
 // Expand returns the same errors as Check, and a *LimitError if the tree is too large.
 func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuery) (*Tree, Cost, error) {
-	query := Query{Object: q.Object, Permission: q.Permission, Context: q.Context,
-		Contextual: q.Contextual, Now: q.Now, Limits: q.Limits}
+	query := Query{
+		Object:     q.Object,
+		Permission: q.Permission,
+		Context:    q.Context,
+		Contextual: q.Contextual,
+		Now:        q.Now,
+		Limits:     q.Limits,
+	}
 	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
 	if err := g.resolveObject(ctx, v, &query, &r); err != nil {
 		return nil, Cost{}, err
@@ -55,8 +61,12 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuery) (*Tree
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, &r)
 	x := &expander{
-		w: w, depth: q.Depth, isShallow: q.Shallow, keepUsersets: q.KeepUsersets,
-		maxNodes: cmp.Or(q.MaxNodes, defaultNodes), seen: map[atom]bool{},
+		w:            w,
+		depth:        q.Depth,
+		isShallow:    q.Shallow,
+		keepUsersets: q.KeepUsersets,
+		maxNodes:     cmp.Or(q.MaxNodes, defaultNodes),
+		seen:         map[atom]bool{},
 	}
 	tree := x.run(atom{r.Program, r.Object})
 	cost, err := Cost{Steps: x.steps, Reads: w.reads}, x.err

@@ -59,8 +59,16 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Query) (*Explanati
 		return &Explanation{TotalReads: a.Reads}, err
 	}
 	e := &Explanation{
-		Object: q.Object, Permission: q.Permission, Subjects: q.Subjects, Now: q.Now,
-		Decision: a.Decision, Missing: a.Missing, Steps: a.Steps, Reads: a.Reads, Since: a.Since, Until: a.Until,
+		Object:     q.Object,
+		Permission: q.Permission,
+		Subjects:   q.Subjects,
+		Now:        q.Now,
+		Decision:   a.Decision,
+		Missing:    a.Missing,
+		Steps:      a.Steps,
+		Reads:      a.Reads,
+		Since:      a.Since,
+		Until:      a.Until,
 	}
 	if err != nil {
 		e.Err = err.Error()

@@ -145,8 +145,14 @@ func (x *explainer) caveat(sh *shape, t *tuple.Tuple, f *inspectedTuple) *Caveat
 			args[name] = "(" + numfmt.Thousands(n) + " bytes)"
 		}
 	}
-	return &CaveatUse{Name: t.Caveat, Expression: clip(c.Body()), Context: canonical(tuple.MarkRounded(args)),
-		Outcome: s.Outcome, Missing: s.Missing, Err: s.Err}
+	return &CaveatUse{
+		Name:       t.Caveat,
+		Expression: clip(c.Body()),
+		Context:    canonical(tuple.MarkRounded(args)),
+		Outcome:    s.Outcome,
+		Missing:    s.Missing,
+		Err:        s.Err,
+	}
 }
 
 // canonical encodes v as JSON, with sorted keys and without spaces.

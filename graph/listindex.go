@@ -107,9 +107,16 @@ type reverseIndexBuilder struct {
 }
 
 func newReverseIndexBuilder(g *Graph, choose func(i int32) int32) reverseIndexBuilder {
-	return reverseIndexBuilder{g: g, choose: choose, seen: map[reverseEdgeKey]int{}, index: &reverseIndex{
-		numbers: map[int32]int32{}, subjects: map[int32][]reverseEdge{}, usersets: map[int32][]reverseEdge{},
-	}}
+	return reverseIndexBuilder{
+		g:      g,
+		choose: choose,
+		seen:   map[reverseEdgeKey]int{},
+		index: &reverseIndex{
+			numbers:  map[int32]int32{},
+			subjects: map[int32][]reverseEdge{},
+			usersets: map[int32][]reverseEdge{},
+		},
+	}
 }
 
 // addGoal reserves number 0 for a goal that is not a whole program. The caller must add the edges into the

@@ -79,8 +79,14 @@ func (w *walk) searchForRoot() {
 func (w *walk) speculate(path map[tupleSetID]store.ObjectID) {
 	r := &w.narrowing.root
 	query := Resolved{
-		Context: w.caveats.context, Now: w.now, Scheduler: w.scheduler, limits: w.limits,
-		isSpilled: true, overflow: w.subjects, contextual: w.contextual, locals: w.locals,
+		Context:    w.caveats.context,
+		Now:        w.now,
+		Scheduler:  w.scheduler,
+		limits:     w.limits,
+		isSpilled:  true,
+		overflow:   w.subjects,
+		contextual: w.contextual,
+		locals:     w.locals,
 	}
 	query.limits.Reads = max(w.reads/4, w.g.thresholds.MinSpeculativeReads)
 	speculative := walks.Get().(*walk)

@@ -54,8 +54,11 @@ func (g *Graph) resolveColumns(typ int32, o *FilterOptions) (filterColumns, erro
 			return t, err
 		}
 		if sh := &g.shapes[s]; sh.expiring || len(sh.caveats) > 0 {
-			return t, &tuple.FieldError{Field: field, Value: name,
-				Hint: "its tuples may have a caveat or an expiry, which SQL cannot see; omit the column, and the filter lists the affected rows by ID"}
+			return t, &tuple.FieldError{
+				Field: field,
+				Value: name,
+				Hint:  "its tuples may have a caveat or an expiry, which SQL cannot see; omit the column, and the filter lists the affected rows by ID",
+			}
 		}
 		if t.columnOf(s) == nil {
 			t.columns = append(t.columns, &filterColumn{name: name, shape: s})
@@ -138,6 +141,9 @@ func (g *Graph) shapeOfColumn(typ int32, field, column string) (int32, error) {
 		return 0, &tuple.FieldError{Field: field, Value: column, Hint: relation + " is a permission; name a relation that the table also has"}
 	}
 	const maxSuggested = 4
-	return 0, &tuple.FieldError{Field: field, Value: column,
-		Hint: "name the relation with one of its subject types, such as " + strings.Join(names[:min(len(names), maxSuggested)], " or ")}
+	return 0, &tuple.FieldError{
+		Field: field,
+		Value: column,
+		Hint:  "name the relation with one of its subject types, such as " + strings.Join(names[:min(len(names), maxSuggested)], " or "),
+	}
 }

@@ -18,8 +18,13 @@ func (g *Graph) findSearches(pacer *pace.Pacer, users [][]int32) {
 		return
 	}
 	f := searchFinder{
-		g: g, pacer: pacer, outlines: outlines, equivalent: g.equivalent(pacer, outlines, isUnion), known: map[string]int32{},
-		visited: make([]int32, len(g.rewrites)), named: make([]int32, len(g.shapes)),
+		g:          g,
+		pacer:      pacer,
+		outlines:   outlines,
+		equivalent: g.equivalent(pacer, outlines, isUnion),
+		known:      map[string]int32{},
+		visited:    make([]int32, len(g.rewrites)),
+		named:      make([]int32, len(g.shapes)),
 	}
 	for p := range g.programs {
 		if isUnion[p] && f.steps <= g.thresholds.MaxSearchSteps {

@@ -136,8 +136,10 @@ func (g *Graph) allShapes(yield func(store.EmptyShape, *shape) bool) {
 		for i := shapes.from; i < shapes.to; i++ {
 			sh := &g.shapes[i]
 			names := store.EmptyShape{
-				Type: g.types[g.programs[p].typ].name, Relation: g.programs[p].name,
-				SubjectType: g.types[sh.typ].name, Wildcard: sh.form == wildcard,
+				Type:        g.types[g.programs[p].typ].name,
+				Relation:    g.programs[p].name,
+				SubjectType: g.types[sh.typ].name,
+				Wildcard:    sh.form == wildcard,
 			}
 			if sh.form == userset {
 				names.SubjectRelation = g.programs[sh.program].name

@@ -511,6 +511,12 @@ func subjectWithID(v *authz.ReservedView, id string) (Subject, error) {
 	if found, err := load(v, userKey(id), &u); err != nil || found {
 		return u.Subject(), err
 	}
-	return Subject{}, &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceSubject, Field: "subject_id", Value: id,
-		Message: "unknown subject " + id, Fix: "check the ID"}
+	return Subject{}, &Error{
+		Reason:  apierr.ResourceNotFound,
+		Detail:  apierr.ResourceSubject,
+		Field:   "subject_id",
+		Value:   id,
+		Message: "unknown subject " + id,
+		Fix:     "check the ID",
+	}
 }

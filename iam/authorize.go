@@ -226,8 +226,14 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 }
 
 func unknownKind(kind string) *Error {
-	return &Error{Reason: apierr.ReferenceNotFound, Detail: apierr.ResourceType("kind"), Field: "type", Value: kind,
-		Message: fmt.Sprintf("unknown resource kind %q", kind), Fix: "use one from \"pemba iam catalog kinds\""}
+	return &Error{
+		Reason:  apierr.ReferenceNotFound,
+		Detail:  apierr.ResourceType("kind"),
+		Field:   "type",
+		Value:   kind,
+		Message: fmt.Sprintf("unknown resource kind %q", kind),
+		Fix:     "use one from \"pemba iam catalog kinds\"",
+	}
 }
 
 // checkHierarchy checks that path[i+1:] matches the stored ancestors of path[i]. The caller passes the stored
@@ -235,9 +241,14 @@ func unknownKind(kind string) *Error {
 func checkHierarchy(v *authz.ReservedView, path []Resource, i int, parent string) error {
 	for k := i + 1; k < len(path); k++ {
 		if !path[k].equalsText(parent) {
-			return &Error{Reason: apierr.InvalidField, Detail: apierr.Case("path_mismatch"), Field: fmt.Sprintf("resource_path[%d]", k), Value: path[k].String(),
+			return &Error{
+				Reason:  apierr.InvalidField,
+				Detail:  apierr.Case("path_mismatch"),
+				Field:   fmt.Sprintf("resource_path[%d]", k),
+				Value:   path[k].String(),
 				Message: fmt.Sprintf("the path contradicts the stored resources: %s is not in %s", path[k-1], path[k]),
-				Fix:     "omit the parents of the first stored resource"}
+				Fix:     "omit the parents of the first stored resource",
+			}
 		}
 		if k+1 < len(path) {
 			parent, _ = v.First(&parentShape, v.Find(&parentShape, parent))

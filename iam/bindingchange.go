@@ -69,10 +69,15 @@ func updateField(i int) string { return fmt.Sprintf("access_binding_deltas[%d].a
 // tooManyBindings returns the error for a change that would exceed MaxBindings. Its arguments are the
 // resource's binding counts before and after the change.
 func tooManyBindings(before, after int, resource Resource) *Error {
-	return &Error{Reason: apierr.QuotaExceeded, Detail: apierr.LimitName("access_bindings"), Limit: MaxBindings, Value: resource.String(),
+	return &Error{
+		Reason:  apierr.QuotaExceeded,
+		Detail:  apierr.LimitName("access_bindings"),
+		Limit:   MaxBindings,
+		Value:   resource.String(),
 		Message: fmt.Sprintf("%s would have %d access bindings; the limit is %d", resource, after, MaxBindings),
 		Fix:     "grant roles to groups instead of single subjects",
-		Err:     &LimitError{Name: "iam.accessBindings.count", Limit: MaxBindings, Usage: int64(before), Required: int64(after)}}
+		Err:     &LimitError{Name: "iam.accessBindings.count", Limit: MaxBindings, Usage: int64(before), Required: int64(after)},
+	}
 }
 
 // check rejects a malformed binding. It reads no stored data.
@@ -117,7 +122,12 @@ func (c *change) beginBindings(resource Resource) (*bindingsChange, error) {
 		return nil, err
 	}
 	b := &bindingsChange{
-		c: c, resource: resource, before: map[Binding]int64{}, expired: map[Binding]int64{}, subjects: map[Subject]error{}, grants: map[string]error{},
+		c:        c,
+		resource: resource,
+		before:   map[Binding]int64{},
+		expired:  map[Binding]int64{},
+		subjects: map[Subject]error{},
+		grants:   map[string]error{},
 	}
 	if b.organization, err = c.organizationOf(resource); err != nil {
 		return nil, err
@@ -325,8 +335,14 @@ func (b *bindingsChange) role(id string) (*Role, error) {
 		return nil, err
 	}
 	if r == nil || (r.OrganizationID != "" && r.OrganizationID != b.organization) {
-		return nil, &Error{Reason: apierr.ReferenceNotFound, Detail: apierr.ResourceRole, Field: "role_id", Value: id,
-			Message: fmt.Sprintf("there is no role %q in this organization", id), Fix: "\"pemba iam role list\" shows all roles"}
+		return nil, &Error{
+			Reason:  apierr.ReferenceNotFound,
+			Detail:  apierr.ResourceRole,
+			Field:   "role_id",
+			Value:   id,
+			Message: fmt.Sprintf("there is no role %q in this organization", id),
+			Fix:     "\"pemba iam role list\" shows all roles",
+		}
 	}
 	return r, nil
 }
@@ -334,8 +350,14 @@ func (b *bindingsChange) role(id string) (*Role, error) {
 // checkGrantable rejects a role that cannot be granted on this kind of resource or to this type of subject.
 func (r *Role) checkGrantable(resource Resource, who Subject) error {
 	if !r.isGrantableOn(resource.Kind) {
-		return &Error{Reason: apierr.InvalidField, Detail: apierr.Case("role_not_grantable"), Field: "role_id", Value: r.ID,
-			Message: fmt.Sprintf("role %s cannot be granted on a %s", r.ID, resource.Kind), Fix: "grant it on one of " + strings.Join(r.Kinds, ", ")}
+		return &Error{
+			Reason:  apierr.InvalidField,
+			Detail:  apierr.Case("role_not_grantable"),
+			Field:   "role_id",
+			Value:   r.ID,
+			Message: fmt.Sprintf("role %s cannot be granted on a %s", r.ID, resource.Kind),
+			Fix:     "grant it on one of " + strings.Join(r.Kinds, ", "),
+		}
 	}
 	if r.owner && who.Type == System {
 		return invalid("subject", who.String(), "only users, service accounts and groups can be owners", "grant the role to one of these")

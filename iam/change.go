@@ -62,8 +62,14 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 			return done, err
 		}
 		c.op = &Operation{
-			ID: credential.NewID(iamIDPrefix), Kind: kind, Description: description, Done: true,
-			CreatedAt: c.view.Time, ModifiedAt: c.view.Time, CreatedBy: c.caller.Subject.ID, Impersonator: c.caller.Impersonator,
+			ID:           credential.NewID(iamIDPrefix),
+			Kind:         kind,
+			Description:  description,
+			Done:         true,
+			CreatedAt:    c.view.Time,
+			ModifiedAt:   c.view.Time,
+			CreatedBy:    c.caller.Subject.ID,
+			Impersonator: c.caller.Impersonator,
 		}
 		if err := do(c); err != nil {
 			return nil, err
@@ -108,8 +114,13 @@ func (s *Service) begin(ctx context.Context, call *Call) (*change, error) {
 		return nil, newError(apierr.MissingIAMToken, "changes require authentication", "send an IAM token")
 	}
 	c := &change{
-		ctx: ctx, s: s, call: call, view: v, caller: caller, requiredTuples: map[tuple.Key]bool{},
-		write: authz.ReservedWrite{At: v, Require: append([]authz.Requirement(nil), caller.dependsOn...)},
+		ctx:            ctx,
+		s:              s,
+		call:           call,
+		view:           v,
+		caller:         caller,
+		requiredTuples: map[tuple.Key]bool{},
+		write:          authz.ReservedWrite{At: v, Require: append([]authz.Requirement(nil), caller.dependsOn...)},
 	}
 	return c, c.authenticateUser()
 }
@@ -249,16 +260,25 @@ func (c *change) earlierOperation() (*Operation, error) {
 		return nil, err
 	}
 	if done.Request != c.call.Request {
-		return nil, &Error{Reason: apierr.IdempotencyKeyReused, Field: "idempotency-key", Value: c.call.Idempotency,
-			Message: "the idempotency key was already used for another request", Fix: "use a new key for each different request"}
+		return nil, &Error{
+			Reason:  apierr.IdempotencyKeyReused,
+			Field:   "idempotency-key",
+			Value:   c.call.Idempotency,
+			Message: "the idempotency key was already used for another request",
+			Fix:     "use a new key for each different request",
+		}
 	}
 	var op Operation
 	if found, err = load(c.view, operationKey(done.Operation), &op); err != nil {
 		return nil, err
 	} else if !found {
-		return nil, &Error{Reason: apierr.RequestAlreadyCompleted, Field: "idempotency-key", Value: c.call.Idempotency,
+		return nil, &Error{
+			Reason:  apierr.RequestAlreadyCompleted,
+			Field:   "idempotency-key",
+			Value:   c.call.Idempotency,
 			Message: fmt.Sprintf("this request was already completed, and its operation %s has been deleted", done.Operation),
-			Fix:     "read the resource to see the result"}
+			Fix:     "read the resource to see the result",
+		}
 	}
 	op.Token = c.view.Token
 	return &op, nil

@@ -190,16 +190,25 @@ func (c *change) countRoles(organization string, roles, permissions int) error {
 	}
 	after := roleTotals{Roles: before.Roles + roles, Permissions: before.Permissions + permissions, Operation: c.op.ID}
 	if roles > 0 && after.Roles > MaxCustomRoles {
-		return &Error{Reason: apierr.QuotaExceeded, Detail: apierr.LimitName("custom_roles"), Limit: MaxCustomRoles,
-			Message: fmt.Sprintf("the organization %s can have at most %d custom roles", organization, MaxCustomRoles), Fix: "delete unused roles",
-			Err: &LimitError{Name: "iam.roles.count", Limit: MaxCustomRoles, Usage: int64(before.Roles), Required: int64(after.Roles)}}
+		return &Error{
+			Reason:  apierr.QuotaExceeded,
+			Detail:  apierr.LimitName("custom_roles"),
+			Limit:   MaxCustomRoles,
+			Message: fmt.Sprintf("the organization %s can have at most %d custom roles", organization, MaxCustomRoles),
+			Fix:     "delete unused roles",
+			Err:     &LimitError{Name: "iam.roles.count", Limit: MaxCustomRoles, Usage: int64(before.Roles), Required: int64(after.Roles)},
+		}
 	}
 	if permissions > 0 && after.Permissions > maxOrganizationGrants {
-		return &Error{Reason: apierr.QuotaExceeded, Detail: apierr.LimitName("custom_role_permissions"), Limit: maxOrganizationGrants,
+		return &Error{
+			Reason: apierr.QuotaExceeded,
+			Detail: apierr.LimitName("custom_role_permissions"),
+			Limit:  maxOrganizationGrants,
 			Message: fmt.Sprintf("the custom roles of the organization %s together would have %d permissions; the limit is %d",
 				organization, after.Permissions, maxOrganizationGrants),
 			Fix: "delete unused roles, or use predefined roles",
-			Err: &LimitError{Name: "iam.rolePermissions.count", Limit: maxOrganizationGrants, Usage: int64(before.Permissions), Required: int64(after.Permissions)}}
+			Err: &LimitError{Name: "iam.rolePermissions.count", Limit: maxOrganizationGrants, Usage: int64(before.Permissions), Required: int64(after.Permissions)},
+		}
 	}
 	c.put(roleTotalsKey(organization), after)
 	return nil

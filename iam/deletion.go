@@ -261,8 +261,13 @@ func (c *change) endJob(d *deletion, canceled bool) error {
 // limits apply.
 func (s *Service) systemChange(ctx context.Context, v *authz.ReservedView) *change {
 	return &change{
-		ctx: ctx, s: s, call: &Call{}, view: v, caller: &Principal{}, requiredTuples: map[tuple.Key]bool{},
-		write: authz.ReservedWrite{At: v, IsMaintenance: true},
+		ctx:            ctx,
+		s:              s,
+		call:           &Call{},
+		view:           v,
+		caller:         &Principal{},
+		requiredTuples: map[tuple.Key]bool{},
+		write:          authz.ReservedWrite{At: v, IsMaintenance: true},
 	}
 }
 

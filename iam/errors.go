@@ -17,9 +17,14 @@ func invalid(field, value, message, fix string) *Error {
 }
 
 func notFound(r Resource) *Error {
-	return &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceType(r.Kind), Value: r.String(),
-		Message: fmt.Sprintf("there is no %s", r), Fix: "check the ID",
-		Metadata: map[string]string{"resource": r.String()}}
+	return &Error{
+		Reason:   apierr.ResourceNotFound,
+		Detail:   apierr.ResourceType(r.Kind),
+		Value:    r.String(),
+		Message:  fmt.Sprintf("there is no %s", r),
+		Fix:      "check the ID",
+		Metadata: map[string]string{"resource": r.String()},
+	}
 }
 
 // newError returns an error that is not about a particular field of the request.
@@ -48,10 +53,13 @@ func denied(who Subject, permission string, resource Resource) *Error {
 	if who == (Subject{}) {
 		name = "an anonymous caller"
 	}
-	return &Error{Reason: apierr.PermissionDenied, Value: permission,
+	return &Error{
+		Reason:   apierr.PermissionDenied,
+		Value:    permission,
 		Message:  fmt.Sprintf("%s lacks the permission %s on %s", name, permission, resource),
 		Fix:      "grant a role with this permission on the resource or one of its parents",
-		Metadata: map[string]string{"permission": permission, "resource": resource.String(), "subject": name}}
+		Metadata: map[string]string{"permission": permission, "resource": resource.String(), "subject": name},
+	}
 }
 
 // internalError wraps an unexpected error. Clients see only the message "internal error".

@@ -98,8 +98,13 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 		readers = append(readers, operatorsReader)
 	}
 	page, err := s.tenant.Audit(ctx, audit.Query{
-		Since: q.Since, Until: q.Until, From: q.Page.Token, NewestFirst: q.NewestFirst, Limit: cmp.Or(int(q.Page.Size), DefaultPage),
-		Organizations: readers, Match: r.selects,
+		Since:         q.Since,
+		Until:         q.Until,
+		From:          q.Page.Token,
+		NewestFirst:   q.NewestFirst,
+		Limit:         cmp.Or(int(q.Page.Size), DefaultPage),
+		Organizations: readers,
+		Match:         r.selects,
 	})
 	if err := cmp.Or(r.err, atField("page_token", err)); err != nil {
 		return nil, err

@@ -44,9 +44,13 @@ func (s *Service) Exchange(ctx context.Context, call *Call, audience, idToken st
 }
 
 func unknownAudience(audience string) *Error {
-	e := &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceAudience, Field: "audience",
+	e := &Error{
+		Reason:  apierr.ResourceNotFound,
+		Detail:  apierr.ResourceAudience,
+		Field:   "audience",
 		Message: "this audience has no users or workloads that can sign in",
-		Fix:     "use the ID of a federation with an identity provider, or of a service account"}
+		Fix:     "use the ID of a federation with an identity provider, or of a service account",
+	}
 	if audience == "" {
 		e.Message = "the audience is missing, and user accounts have no identity provider"
 	}

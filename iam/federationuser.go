@@ -112,8 +112,14 @@ func (c *change) federatedUser(f *Federation, name string) (*User, error) {
 
 // createFederatedUser creates a user of a federation.
 func (c *change) createFederatedUser(f *Federation, name, email string) (*User, error) {
-	u := &User{ID: credential.NewID(iamIDPrefix), Type: FederatedUser, CreatedAt: c.view.Time, Organizations: []string{f.OrganizationID},
-		FederationID: f.ID, Email: email}
+	u := &User{
+		ID:            credential.NewID(iamIDPrefix),
+		Type:          FederatedUser,
+		CreatedAt:     c.view.Time,
+		Organizations: []string{f.OrganizationID},
+		FederationID:  f.ID,
+		Email:         email,
+	}
 	u.setLogin(f, name)
 	return u, c.createUser(u)
 }

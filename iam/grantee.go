@@ -25,8 +25,14 @@ func (c *change) requireBelongsTo(who Subject, organization string) error {
 	if err != nil || ok {
 		return err
 	}
-	return &Error{Reason: apierr.ReferenceNotFound, Detail: apierr.ResourceSubject, Field: "subject", Value: who.String(),
-		Message: fmt.Sprintf("there is no %s in organization %s", who, organization), Fix: "check the ID; subjects of other organizations cannot get roles here"}
+	return &Error{
+		Reason:  apierr.ReferenceNotFound,
+		Detail:  apierr.ResourceSubject,
+		Field:   "subject",
+		Value:   who.String(),
+		Message: fmt.Sprintf("there is no %s in organization %s", who, organization),
+		Fix:     "check the ID; subjects of other organizations cannot get roles here",
+	}
 }
 
 // maxRequirements is a soft limit on commit requirements. A change that reaches it stops adding optional

@@ -139,8 +139,13 @@ func (s *Service) CreateGroupMapping(ctx context.Context, call *Call, federation
 			return err
 		}
 		if old, err := c.groupMapping(f.ID); err != nil || old != nil {
-			return orElse(err, &Error{Reason: apierr.ResourceAlreadyExists, Field: "federation_id", Value: f.ID,
-				Message: fmt.Sprintf("%s already has a group mapping", f.resource()), Fix: "update that one"})
+			return orElse(err, &Error{
+				Reason:  apierr.ResourceAlreadyExists,
+				Field:   "federation_id",
+				Value:   f.ID,
+				Message: fmt.Sprintf("%s already has a group mapping", f.resource()),
+				Fix:     "update that one",
+			})
 		}
 		c.op.Resource = f.resource()
 		c.op.GroupMapping = &GroupMapping{FederationID: f.ID, Enabled: enabled}

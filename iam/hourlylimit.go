@@ -63,13 +63,22 @@ func (a *allowance) take(id string, n int, now int64) bool {
 }
 
 func tooManyRevocations(who Subject, limit int) *Error {
-	return &Error{Reason: apierr.Throttled, Detail: apierr.LimitName("token_revocations"), Limit: int64(limit),
+	return &Error{
+		Reason:  apierr.Throttled,
+		Detail:  apierr.LimitName("token_revocations"),
+		Limit:   int64(limit),
 		Message: fmt.Sprintf("the token is not revoked, because this node has revoked %d tokens of %s in this hour", limit, who),
-		Fix:     "delete the key or suspend the account, which ends all its tokens"}
+		Fix:     "delete the key or suspend the account, which ends all its tokens",
+	}
 }
 
 func tooManySignIns(who Subject, now int64) *Error {
 	wait := time.Hour - time.Duration(now)%time.Hour
-	return &Error{Reason: apierr.Throttled, Detail: apierr.LimitName("sign_ins"), Message: fmt.Sprintf("%s has signed in too often in this hour", who),
-		Fix: fmt.Sprintf("use the refresh token of an earlier sign-in, or wait %v", wait.Round(time.Second)), RetryDelay: wait}
+	return &Error{
+		Reason:     apierr.Throttled,
+		Detail:     apierr.LimitName("sign_ins"),
+		Message:    fmt.Sprintf("%s has signed in too often in this hour", who),
+		Fix:        fmt.Sprintf("use the refresh token of an earlier sign-in, or wait %v", wait.Round(time.Second)),
+		RetryDelay: wait,
+	}
 }

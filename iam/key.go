@@ -74,9 +74,14 @@ func (s *Service) CreateKey(ctx context.Context, call *Call, accountID, descript
 }
 
 func keyAlreadyCreated(id string) *Error {
-	return &Error{Reason: apierr.RequestAlreadyCompleted, Detail: apierr.CaseKeyAlreadyCreated, Value: id, Metadata: map[string]string{"key_id": id},
-		Message: fmt.Sprintf("this call already created key %s, and its secret cannot be returned again", id),
-		Fix:     "delete this key and retry the call with a new idempotency key"}
+	return &Error{
+		Reason:   apierr.RequestAlreadyCompleted,
+		Detail:   apierr.CaseKeyAlreadyCreated,
+		Value:    id,
+		Metadata: map[string]string{"key_id": id},
+		Message:  fmt.Sprintf("this call already created key %s, and its secret cannot be returned again", id),
+		Fix:      "delete this key and retry the call with a new idempotency key",
+	}
 }
 
 // authorizeCreateKey checks that the caller may create a key. It runs before the key is generated, to avoid
@@ -123,8 +128,12 @@ func (s *Service) generateKey(ctx context.Context, bits int) (private, public st
 	case err != nil && errors.Is(ctx.Err(), context.Canceled):
 		return "", "", &Error{Reason: apierr.Canceled, Message: "the call was canceled", Err: ctx.Err()}
 	case err != nil:
-		return "", "", &Error{Reason: apierr.Throttled, Detail: apierr.LimitName("key_generation"), Message: "this node is busy creating other keys",
-			Fix: "try again, or create the key yourself and send the public key"}
+		return "", "", &Error{
+			Reason:  apierr.Throttled,
+			Detail:  apierr.LimitName("key_generation"),
+			Message: "this node is busy creating other keys",
+			Fix:     "try again, or create the key yourself and send the public key",
+		}
 	}
 	defer release()
 	// Key generation cannot be interrupted, so do not start it if the call has already been canceled.

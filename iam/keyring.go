@@ -135,9 +135,11 @@ func (s *Service) masterOf(fingerprint string) (*credential.MasterKey, *Error) {
 			configured = append(configured, k.Fingerprint())
 		}
 	}
-	return nil, &Error{Reason: apierr.MasterKeyMismatch,
+	return nil, &Error{
+		Reason:  apierr.MasterKeyMismatch,
 		Message: fmt.Sprintf("the IAM secrets are encrypted with master key %s, but this node has %s", fingerprint, strings.Join(configured, " and ")),
-		Fix:     "start it with the master key of the other nodes or, after a restore, of the time of the backup"}
+		Fix:     "start it with the master key of the other nodes or, after a restore, of the time of the backup",
+	}
 }
 
 // master returns the master key that encrypts the secrets stored at the view v, or nil if there are no

@@ -283,9 +283,18 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	now := c.view.Time
 	age := p.maxLoginAge()
 	l := &Login{
-		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID,
-		Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, AgeChanges: p.AgeChanges, Restored: restoredClusterID(c.view),
-		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, TimeResets: c.view.TimeResets(), LastRevocation: u.lastRevocation(),
+		ID:             credential.NewID(loginPrefix),
+		UserID:         u.ID,
+		FederationID:   federationID,
+		Issuer:         p.Issuer,
+		ClientID:       p.clientOf(claims),
+		Restricted:     p.Restricted,
+		AgeChanges:     p.AgeChanges,
+		Restored:       restoredClusterID(c.view),
+		UserAgent:      shortText(call.UserAgent, maxUserAgent),
+		CreatedAt:      now,
+		TimeResets:     c.view.TimeResets(),
+		LastRevocation: u.lastRevocation(),
 	}
 	var token string
 	if call.codeVerifier == "" {
@@ -374,8 +383,13 @@ func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (
 }
 
 func unknownUser(name string) *Error {
-	return &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceType("user"), Value: name,
-		Message: fmt.Sprintf("there is no user %q", name), Fix: "have an administrator add you"}
+	return &Error{
+		Reason:  apierr.ResourceNotFound,
+		Detail:  apierr.ResourceType("user"),
+		Value:   name,
+		Message: fmt.Sprintf("there is no user %q", name),
+		Fix:     "have an administrator add you",
+	}
 }
 
 // usableUser loads a user and returns an error if the user is suspended or does not exist.

@@ -128,8 +128,12 @@ func (c *change) describeRevocation(u *User, logins []*Login, scope loginScope, 
 }
 
 func noLogin() *Error {
-	return &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceType("refresh_token"),
-		Message: "there is no such refresh token", Fix: "it may have been revoked already"}
+	return &Error{
+		Reason:  apierr.ResourceNotFound,
+		Detail:  apierr.ResourceType("refresh_token"),
+		Message: "there is no such refresh token",
+		Fix:     "it may have been revoked already",
+	}
 }
 
 // selectLogins returns the selected logins and their user.

@@ -69,10 +69,13 @@ func (c *change) loginScope(permission string, u *User) (loginScope, error) {
 			return scope, orElse(err, denied(c.caller.Subject, permission, Resource{OrganizationKind, id}))
 		}
 	}
-	return scope, &Error{Reason: apierr.PermissionDenied, Value: permission,
+	return scope, &Error{
+		Reason:   apierr.PermissionDenied,
+		Value:    permission,
 		Message:  fmt.Sprintf("%s lacks the permission %s on an organization of the user %s", c.caller.Subject, permission, u.ID),
 		Fix:      "ask an administrator of the user's organization",
-		Metadata: map[string]string{"permission": permission, "subject": c.caller.Subject.String()}}
+		Metadata: map[string]string{"permission": permission, "subject": c.caller.Subject.String()},
+	}
 }
 
 // revokeLogin revokes one of u's logins in the given scope. A login that has been revoked in all of the

@@ -148,11 +148,16 @@ func (c *change) commitAs(by authz.Caller, payer Resource) (token string, err er
 	token, err = c.s.tenant.Commit(c.ctx, by, c.write)
 	if full, ok := errors.AsType[*commitlog.StoreFullError](err); ok && full.IsLimit {
 		size := c.s.tenant.OrganizationSize(payer.ID)
-		return "", &Error{Reason: apierr.QuotaExceeded, Detail: apierr.LimitName(memoryQuota.id), Limit: limit, Value: memoryQuota.id,
+		return "", &Error{
+			Reason:   apierr.QuotaExceeded,
+			Detail:   apierr.LimitName(memoryQuota.id),
+			Limit:    limit,
+			Value:    memoryQuota.id,
 			Message:  fmt.Sprintf("%s has reached its quota %s of %d bytes: %s", payer, memoryQuota.id, limit, full.Message),
 			Fix:      full.Fix + `, or ask an operator to raise the limit with "pemba iam admin quota"`,
 			Metadata: map[string]string{"resource": payer.String()},
-			Err:      &LimitError{Name: memoryQuota.id, Limit: limit, Usage: size, Required: max(size, limit) + 1}}
+			Err:      &LimitError{Name: memoryQuota.id, Limit: limit, Usage: size, Required: max(size, limit) + 1},
+		}
 	}
 	return token, c.overLimit(err)
 }

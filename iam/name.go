@@ -342,8 +342,14 @@ func (n *nameSearch) result(kind string) (string, error) {
 		return path[0].ID, nil
 	}
 	if len(n.matches) == 0 {
-		return "", &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceType(kind), Field: "name", Value: n.name,
-			Message: fmt.Sprintf("there is no %s %q that you may see", kind, n.name), Fix: "check the name, or use the ID"}
+		return "", &Error{
+			Reason:  apierr.ResourceNotFound,
+			Detail:  apierr.ResourceType(kind),
+			Field:   "name",
+			Value:   n.name,
+			Message: fmt.Sprintf("there is no %s %q that you may see", kind, n.name),
+			Fix:     "check the name, or use the ID",
+		}
 	}
 	var texts []string
 	for _, path := range n.matches {

@@ -214,8 +214,14 @@ func (s *Service) authorizeGetOperation(ctx context.Context, v *authz.ReservedVi
 }
 
 func noOperation(id string) *Error {
-	return &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceType("operation"), Field: "operation_id", Value: id,
-		Message: fmt.Sprintf("there is no operation %q", id), Fix: "finished operations are deleted after 14 days, or earlier if there are many"}
+	return &Error{
+		Reason:  apierr.ResourceNotFound,
+		Detail:  apierr.ResourceType("operation"),
+		Field:   "operation_id",
+		Value:   id,
+		Message: fmt.Sprintf("there is no operation %q", id),
+		Fix:     "finished operations are deleted after 14 days, or earlier if there are many",
+	}
 }
 
 // authorizeListOperations checks that the caller may list the operations of op.scope. For a deleted resource,

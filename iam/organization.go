@@ -72,9 +72,14 @@ func (s *Service) CreateOrganization(ctx context.Context, call *Call, r Initiali
 		}
 		count, _ := numberAt(c.view, organizationCountKey)
 		if count >= maxOrganizations {
-			return &Error{Reason: apierr.QuotaExceeded, Detail: apierr.LimitName("organizations"), Limit: maxOrganizations,
-				Message: fmt.Sprintf("there are %d organizations, the maximum", count), Fix: "delete unused organizations",
-				Err: &LimitError{Name: "organization-manager.organizations.count", Limit: maxOrganizations, Usage: count, Required: count + 1}}
+			return &Error{
+				Reason:  apierr.QuotaExceeded,
+				Detail:  apierr.LimitName("organizations"),
+				Limit:   maxOrganizations,
+				Message: fmt.Sprintf("there are %d organizations, the maximum", count),
+				Fix:     "delete unused organizations",
+				Err:     &LimitError{Name: "organization-manager.organizations.count", Limit: maxOrganizations, Usage: count, Required: count + 1},
+			}
 		}
 		c.op.Initialized, err = c.addOrganization(&r, bits)
 		return err

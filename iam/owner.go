@@ -170,10 +170,14 @@ func (c *change) requireNoImpersonation(target string) error {
 	if c.caller.Impersonator == (Subject{}) {
 		return nil
 	}
-	return &Error{Reason: apierr.DelegationNotAllowed, Detail: apierr.Case("impersonation_chain"), Value: target,
+	return &Error{
+		Reason: apierr.DelegationNotAllowed,
+		Detail: apierr.Case("impersonation_chain"),
+		Value:  target,
 		Message: fmt.Sprintf("the token for %s was created by %s through impersonation, and such tokens cannot create credentials or act as other accounts",
 			c.caller.Subject, c.caller.Impersonator),
-		Fix: fmt.Sprintf("use a token that %s created itself", c.caller.Impersonator)}
+		Fix: fmt.Sprintf("use a token that %s created itself", c.caller.Impersonator),
+	}
 }
 
 // requireOwnerRolesOf returns an error unless the caller owns every cloud and organization that

@@ -212,8 +212,14 @@ func (s *Service) Provider(ctx context.Context, call *Call, federationID string)
 	if federationID == "" {
 		what, fix, command = "user accounts", "set --federation to the ID of your federation", "admin provider"
 	}
-	return nil, &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceIdentityProvider, Field: "federation_id", Value: federationID,
-		Message: "there is no identity provider for " + what, Fix: fix + ", or have an administrator run: pemba iam " + command + " --issuer URL --client-id ID"}
+	return nil, &Error{
+		Reason:  apierr.ResourceNotFound,
+		Detail:  apierr.ResourceIdentityProvider,
+		Field:   "federation_id",
+		Value:   federationID,
+		Message: "there is no identity provider for " + what,
+		Fix:     fix + ", or have an administrator run: pemba iam " + command + " --issuer URL --client-id ID",
+	}
 }
 
 // SetProvider sets the identity provider of a federation, or the provider of user accounts if federationID is

@@ -331,11 +331,16 @@ func (c *change) overLimit(err error) error {
 	id, scope, _ := strings.Cut(strings.TrimPrefix(n.Limit, "quota-limit/"), "/")
 	q := quotas[slices.IndexFunc(quotas, func(q quota) bool { return q.id == id })]
 	resource := Resource{q.scope, scope}
-	return &Error{Reason: apierr.QuotaExceeded, Detail: apierr.LimitName(id), Limit: e.Limit, Value: id,
+	return &Error{
+		Reason:   apierr.QuotaExceeded,
+		Detail:   apierr.LimitName(id),
+		Limit:    e.Limit,
+		Value:    id,
 		Message:  fmt.Sprintf("%s has reached its quota %s: %d of %d are in use", resource, id, e.Current, e.Limit),
 		Fix:      "delete something, or ask an operator for a higher limit",
 		Metadata: map[string]string{"resource": resource.String()},
-		Err:      &LimitError{Name: id, Limit: e.Limit, Usage: e.Current, Required: e.Current + n.Add}}
+		Err:      &LimitError{Name: id, Limit: e.Limit, Usage: e.Current, Required: e.Current + n.Add},
+	}
 }
 
 // checkLimit returns an error if limit is out of range.

@@ -63,10 +63,13 @@ func (c *change) requireRegistrar(service string) error {
 	if who.Type == ServiceAccount {
 		account = who.String()
 	}
-	return &Error{Reason: apierr.CallerNotRegistrar, Value: service,
+	return &Error{
+		Reason:   apierr.CallerNotRegistrar,
+		Value:    service,
 		Message:  fmt.Sprintf("%s may not register resources of the service %s", who, service),
 		Fix:      fmt.Sprintf("if this account belongs to that service, have an operator run: pemba iam admin registrar add %s %s", service, account),
-		Metadata: map[string]string{"service": service, "subject": who.String()}}
+		Metadata: map[string]string{"service": service, "subject": who.String()},
+	}
 }
 
 // requireRegistrarPrivilegesOf checks that the caller may register resources for every service that the given
@@ -106,9 +109,15 @@ func (s *Service) AddRegistrar(ctx context.Context, call *Call, r Registrar) (*O
 			return ids, nil
 		}
 		if len(ids) == maxRegistrars {
-			return nil, &Error{Reason: apierr.QuotaExceeded, Detail: apierr.LimitName("registrars"), Limit: maxRegistrars, Value: r.Service,
-				Message: fmt.Sprintf("the service %s has %d registrars, the maximum", r.Service, maxRegistrars), Fix: "remove one first",
-				Err: &LimitError{Name: "iam.registrars.count", Limit: maxRegistrars, Usage: maxRegistrars, Required: maxRegistrars + 1}}
+			return nil, &Error{
+				Reason:  apierr.QuotaExceeded,
+				Detail:  apierr.LimitName("registrars"),
+				Limit:   maxRegistrars,
+				Value:   r.Service,
+				Message: fmt.Sprintf("the service %s has %d registrars, the maximum", r.Service, maxRegistrars),
+				Fix:     "remove one first",
+				Err:     &LimitError{Name: "iam.registrars.count", Limit: maxRegistrars, Usage: maxRegistrars, Required: maxRegistrars + 1},
+			}
 		}
 		return append(ids, r.AccountID), nil
 	})
@@ -120,9 +129,13 @@ func (s *Service) RemoveRegistrar(ctx context.Context, call *Call, r Registrar) 
 	return s.changeRegistrars(ctx, call, r, "RemoveRegistrar", "Remove registrar", func(c *change, ids []string) ([]string, error) {
 		i := slices.Index(ids, r.AccountID)
 		if i < 0 {
-			return nil, &Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceType("registrar"), Value: r.AccountID,
+			return nil, &Error{
+				Reason:  apierr.ResourceNotFound,
+				Detail:  apierr.ResourceType("registrar"),
+				Value:   r.AccountID,
 				Message: fmt.Sprintf("%s is not a registrar of the service %q", Subject{ServiceAccount, r.AccountID}, r.Service),
-				Fix:     "\"pemba iam admin registrar list\" shows all registrars"}
+				Fix:     "\"pemba iam admin registrar list\" shows all registrars",
+			}
 		}
 		return slices.Delete(ids, i, i+1), nil
 	})

@@ -87,8 +87,12 @@ func (s *Service) Review(ctx context.Context, call *Call, q ReviewQuery) ([]Find
 		return nil, "", err
 	}
 	slices.Sort(accounts)
-	r := &review{listing: l, organization: q.OrganizationID,
-		maxKeyAge: cmp.Or(q.MaxKeyAge, DefaultMaxKeyAge), maxKeyIdle: cmp.Or(q.MaxKeyIdle, DefaultMaxKeyIdle)}
+	r := &review{
+		listing:      l,
+		organization: q.OrganizationID,
+		maxKeyAge:    cmp.Or(q.MaxKeyAge, DefaultMaxKeyAge),
+		maxKeyIdle:   cmp.Or(q.MaxKeyIdle, DefaultMaxKeyIdle),
+	}
 	public, err := r.inOrganization(ctx, membership{allUsers: nil, authenticated: nil}.grantsCovering(ctx, l.view, organization))
 	if err != nil {
 		return nil, "", err
@@ -200,8 +204,12 @@ func (r *review) examineRoles(ctx context.Context, a *Account, path []NamedResou
 	if err != nil {
 		return err
 	}
-	r.findings = append(r.findings, Finding{Kind: CrossFolderAccount, Path: path, Actors: actors,
-		Description: fmt.Sprintf("outside its folder, it has %s; %s", listText(slices.Compact(roles)), actorsText(r.view, a, actors))})
+	r.findings = append(r.findings, Finding{
+		Kind:        CrossFolderAccount,
+		Path:        path,
+		Actors:      actors,
+		Description: fmt.Sprintf("outside its folder, it has %s; %s", listText(slices.Compact(roles)), actorsText(r.view, a, actors)),
+	})
 	return nil
 }
 

@@ -30,8 +30,14 @@ func (s *Service) schemaName(v *authz.ReservedView, name string) (string, error)
 	if _, custom := v.Record(roleKey(name)); custom {
 		return "", nil
 	}
-	return "", &Error{Reason: apierr.ReferenceNotFound, Detail: apierr.ResourceType("permission"), Field: "permission", Value: name,
-		Message: "unknown permission or role", Fix: "use a permission or a role from the catalog"}
+	return "", &Error{
+		Reason:  apierr.ReferenceNotFound,
+		Detail:  apierr.ResourceType("permission"),
+		Field:   "permission",
+		Value:   name,
+		Message: "unknown permission or role",
+		Fix:     "use a permission or a role from the catalog",
+	}
 }
 
 // namesAt returns the schema names for the catalog of a view. It caches the result.

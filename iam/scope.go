@@ -136,8 +136,12 @@ func (s *Service) SetAccountScopes(ctx context.Context, call *Call, accountID st
 		err = out.addCredentials(ctx, v, Subject{ServiceAccount, accountID})
 	}
 	if err != nil {
-		return nil, &Error{Reason: apierr.UnknownOutcome, Message: "the scopes are set, but the account's credentials could not be listed",
-			Fix: "set the scopes again", Err: err}
+		return nil, &Error{
+			Reason:  apierr.UnknownOutcome,
+			Message: "the scopes are set, but the account's credentials could not be listed",
+			Fix:     "set the scopes again",
+			Err:     err,
+		}
 	}
 	return out, nil
 }
@@ -252,10 +256,14 @@ func (c *change) requireOperatorForScopes(account Subject) error {
 	if ok, err := c.callerHas(OrganizationOwner, first); err != nil || ok {
 		return err
 	}
-	return &Error{Reason: apierr.DelegationNotAllowed, Detail: apierr.Case("account_has_scopes"), Value: account.String(),
+	return &Error{
+		Reason:   apierr.DelegationNotAllowed,
+		Detail:   apierr.Case("account_has_scopes"),
+		Value:    account.String(),
 		Message:  fmt.Sprintf("%s has scopes, so only operators may create credentials for it or act as it", account),
 		Fix:      "ask an operator, that is, an owner of the first organization",
-		Metadata: map[string]string{"subject": c.caller.Subject.String()}}
+		Metadata: map[string]string{"subject": c.caller.Subject.String()},
+	}
 }
 
 // isUntraceable reports whether a token was obtained by impersonation or through a workload federation. In

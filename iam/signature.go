@@ -190,7 +190,8 @@ func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Princip
 		return c, nil
 	}
 	c := &Principal{
-		Subject: Subject{ServiceAccount, k.AccountID}, KeyID: k.ID,
+		Subject:   Subject{ServiceAccount, k.AccountID},
+		KeyID:     k.ID,
 		dependsOn: []authz.Requirement{{Kind: authz.RecordUnchanged, Record: accessKeyKey(k.ID)}},
 	}
 	if err := c.requireUsable(v, c.Subject); err != nil {

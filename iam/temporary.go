@@ -110,10 +110,15 @@ func (b *bindingsChange) finishTemporary() error {
 	b.c.put(temporaryKey(b.resource), b.c.op.ID)
 	b.c.expire(temporaryKey(b.resource), bindingsTTL)
 	if stored := b.count + len(b.expired); b.count > len(b.before) && stored > maxStoredBindings {
-		return &Error{Reason: apierr.QuotaExceeded, Detail: apierr.LimitName("access_bindings"), Limit: maxStoredBindings, Value: b.resource.String(),
+		return &Error{
+			Reason: apierr.QuotaExceeded,
+			Detail: apierr.LimitName("access_bindings"),
+			Limit:  maxStoredBindings,
+			Value:  b.resource.String(),
 			Message: fmt.Sprintf("%s would have %d access bindings, including those that expired in the last %d hours; the limit is %d",
 				b.resource, stored, revivalGuard/time.Hour, maxStoredBindings),
-			Fix: "grant roles to groups instead of single subjects, or try again later"}
+			Fix: "grant roles to groups instead of single subjects, or try again later",
+		}
 	}
 	return nil
 }

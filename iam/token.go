@@ -107,8 +107,11 @@ func (s *Service) recordCredential(v *authz.ReservedView, call *Call, caller *Pr
 		return err
 	}
 	s.tenant.Record(audit.Rejection{
-		Kind: audit.Credential, Call: audit.Call{Caller: caller.Subject.String(), Event: encodeEvent(e)},
-		Address: call.Address, Method: strings.TrimPrefix(call.Method, "/"), Message: "for " + Subject{ServiceAccount, accountID}.String(),
+		Kind:          audit.Credential,
+		Call:          audit.Call{Caller: caller.Subject.String(), Event: encodeEvent(e)},
+		Address:       call.Address,
+		Method:        strings.TrimPrefix(call.Method, "/"),
+		Message:       "for " + Subject{ServiceAccount, accountID}.String(),
 		CorrelationID: call.RequestID,
 	})
 	return nil
@@ -127,8 +130,12 @@ func (s *Service) impersonate(ctx context.Context, v *authz.ReservedView, caller
 		return credential.Claims{}, err
 	}
 	return credential.Claims{
-		ID: caller.TokenID, SubjectType: string(ServiceAccount), SubjectID: accountID, KeyID: caller.KeyID,
-		ImpersonatorType: string(caller.Subject.Type), ImpersonatorID: caller.Subject.ID,
+		ID:               caller.TokenID,
+		SubjectType:      string(ServiceAccount),
+		SubjectID:        accountID,
+		KeyID:            caller.KeyID,
+		ImpersonatorType: string(caller.Subject.Type),
+		ImpersonatorID:   caller.Subject.ID,
 	}, nil
 }
 

@@ -45,9 +45,14 @@ func (c *counters) countLoad(known *head) {
 func (n *Node) Activity() Activity {
 	c := &n.counters
 	a := Activity{
-		IsAvailable: n.HasLeader(), LastCommit: time.Duration(monotonic() - n.db.committedAt.Load()),
-		Loads: c.loads.Load(), Reloads: c.reloads.Load(), Evictions: c.evictions.Load(),
-		Rounds: c.rounds.Load(), Appends: c.appends.Load(), Failures: n.db.failures.Load(),
+		IsAvailable: n.HasLeader(),
+		LastCommit:  time.Duration(monotonic() - n.db.committedAt.Load()),
+		Loads:       c.loads.Load(),
+		Reloads:     c.reloads.Load(),
+		Evictions:   c.evictions.Load(),
+		Rounds:      c.rounds.Load(),
+		Appends:     c.appends.Load(),
+		Failures:    n.db.failures.Load(),
 	}
 	for l := range n.loaded() {
 		if l.Ready() && !tenantname.Name(l.tenant).IsReserved() {

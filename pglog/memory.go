@@ -105,7 +105,11 @@ type eviction struct {
 // newMemory returns a memory tracker for a node. A limit of 0 means unlimited.
 func newMemory(limit int64, evict func(work.Owner, int64)) *memory {
 	return &memory{
-		limit: cmp.Or(limit, math.MaxInt64/2), evict: evict, isOver: make(chan struct{}, 1), turn: &work.Budget{Limit: 1}, evictions: map[*charge]eviction{},
+		limit:     cmp.Or(limit, math.MaxInt64/2),
+		evict:     evict,
+		isOver:    make(chan struct{}, 1),
+		turn:      &work.Budget{Limit: 1},
+		evictions: map[*charge]eviction{},
 	}
 }
 

@@ -223,7 +223,11 @@ func (n *Node) HoldLevel(ctx context.Context, by commitlog.Actor, hold bool) (le
 		update = store.RecordUpdate{Key: "held", Delete: true}
 	}
 	out, err := n.Propose(ctx, store.Command{
-		Kind: store.KindWrite, Tenant: store.SystemTenant, Actor: by.Name, Address: by.Address, Records: []store.RecordUpdate{update},
+		Kind:    store.KindWrite,
+		Tenant:  store.SystemTenant,
+		Actor:   by.Name,
+		Address: by.Address,
+		Records: []store.RecordUpdate{update},
 	})
 	if err != nil {
 		return 0, err

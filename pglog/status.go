@@ -26,8 +26,15 @@ func (n *Node) Announce(ctx context.Context, clientAddr string) {
 func (n *Node) Health() commitlog.Health {
 	h := n.roster.last.Load()
 	s := commitlog.Health{
-		NodeID: n.config.NodeID, State: n.state(), Ready: n.Ready(), LastContact: n.LastContact(), Memory: n.memoryUse(),
-		Level: h.level, LevelHeld: h.isLevelHeld, Alarms: n.alarms.Active(), AlarmsRaised: n.alarms.TimesRaised(),
+		NodeID:       n.config.NodeID,
+		State:        n.state(),
+		Ready:        n.Ready(),
+		LastContact:  n.LastContact(),
+		Memory:       n.memoryUse(),
+		Level:        h.level,
+		LevelHeld:    h.isLevelHeld,
+		Alarms:       n.alarms.Active(),
+		AlarmsRaised: n.alarms.TimesRaised(),
 	}
 	s.ClusterID, s.Incarnation = n.store.Cluster()
 	return s
@@ -51,8 +58,15 @@ func (n *Node) memoryUse() commitlog.MemoryUse {
 func (n *Node) ownStatus() commitlog.NodeStatus {
 	c := &n.config
 	s := commitlog.NodeStatus{
-		ID: c.NodeID, State: commitlog.StateConnected, Version: c.Version, Level: store.FeatureLevel,
-		MaxDepth: c.MaxDepth, RoleCatalogVersion: c.RoleCatalogVersion, Keys: c.Keys.Current(), Memory: n.memoryUse(), Alarms: n.alarms.Active(),
+		ID:                 c.NodeID,
+		State:              commitlog.StateConnected,
+		Version:            c.Version,
+		Level:              store.FeatureLevel,
+		MaxDepth:           c.MaxDepth,
+		RoleCatalogVersion: c.RoleCatalogVersion,
+		Keys:               c.Keys.Current(),
+		Memory:             n.memoryUse(),
+		Alarms:             n.alarms.Active(),
 	}
 	if addr := n.roster.clientAddr.Load(); addr != nil {
 		s.ClientAddr, s.Ready = *addr, n.Ready()

@@ -55,14 +55,21 @@ func (d dataset) check(ctx context.Context, q *client.Check, consistency authz.C
 		return response, false
 	}
 	a, err := d.Reader.Check(ctx, authz.CheckRequest{
-		Query: query, Contextual: contextual, ContextualRelations: q.ContextualRelations, Consistency: consistency,
+		Query:               query,
+		Contextual:          contextual,
+		ContextualRelations: q.ContextualRelations,
+		Consistency:         consistency,
 	})
 	if err != nil {
 		return response, false
 	}
 	return client.CheckResult{
-		Decision: decisions[a.Decision], MissingContext: a.Missing, Steps: a.Steps, Reads: a.Reads,
-		ConsistencyToken: a.Token, DecisionTime: time.Unix(0, a.Time).UTC(),
+		Decision:         decisions[a.Decision],
+		MissingContext:   a.Missing,
+		Steps:            a.Steps,
+		Reads:            a.Reads,
+		ConsistencyToken: a.Token,
+		DecisionTime:     time.Unix(0, a.Time).UTC(),
 	}, true
 }
 
@@ -126,7 +133,9 @@ func (d dataset) batch(ctx context.Context, checks []client.Check, consistency a
 		return response, false
 	}
 	response = client.BatchCheckResponse{
-		Results: make([]client.BatchCheckResult, len(a.Results)), ConsistencyToken: a.Token, DecisionTime: time.Unix(0, a.Time).UTC(),
+		Results:          make([]client.BatchCheckResult, len(a.Results)),
+		ConsistencyToken: a.Token,
+		DecisionTime:     time.Unix(0, a.Time).UTC(),
 	}
 	for i, result := range a.Results {
 		if result.Err != nil {

@@ -31,7 +31,8 @@ func (r *Replica) newReader(c *follower.Replica) *authz.Reader {
 		SchemaCache: 1,
 		// Do not report the age of the data. The application has accepted it by choosing MaxStaleness.
 		ReportAge:   func(context.Context, time.Duration) bool { return true },
-		DecisionLog: r.log, Origin: func(context.Context) (caller, traceID string) { return "replica", "" },
+		DecisionLog: r.log,
+		Origin:      func(context.Context) (caller, traceID string) { return "replica", "" },
 	})
 }
 

@@ -44,9 +44,16 @@ func (r *Replica) listObjects(ctx context.Context, q client.ObjectQuery, info *c
 		}
 		return collect(ctx, info, func() (*authz.List, error) {
 			return d.Reader.ListObjects(ctx, authz.ListObjectsRequest{
-				Type: q.Type, Permission: q.Permission, Subject: query.Subject, Context: query.Context, Contextual: contextual,
-				ContextualRelations: q.ContextualRelations, Consistency: consistency, Prefix: q.IDPrefix, Limit: q.Limit,
-				Include: authz.Include{Conditional: q.IncludeConditional, Errors: q.IncludeErrors},
+				Type:                q.Type,
+				Permission:          q.Permission,
+				Subject:             query.Subject,
+				Context:             query.Context,
+				Contextual:          contextual,
+				ContextualRelations: q.ContextualRelations,
+				Consistency:         consistency,
+				Prefix:              q.IDPrefix,
+				Limit:               q.Limit,
+				Include:             authz.Include{Conditional: q.IncludeConditional, Errors: q.IncludeErrors},
 			})
 		})
 	}
@@ -94,9 +101,16 @@ func (r *Replica) listSubjects(ctx context.Context, q client.SubjectQuery, info 
 		}
 		return collect(ctx, info, func() (*authz.List, error) {
 			return d.Reader.ListSubjects(ctx, authz.ListSubjectsRequest{
-				Object: q.Object, Permission: q.Permission, Type: q.SubjectType, Relation: q.SubjectRelation,
-				Context: query.Context, Contextual: contextual, Consistency: consistency, Prefix: q.IDPrefix, Limit: q.Limit,
-				Include: authz.Include{Conditional: q.IncludeConditional, Errors: q.IncludeErrors},
+				Object:      q.Object,
+				Permission:  q.Permission,
+				Type:        q.SubjectType,
+				Relation:    q.SubjectRelation,
+				Context:     query.Context,
+				Contextual:  contextual,
+				Consistency: consistency,
+				Prefix:      q.IDPrefix,
+				Limit:       q.Limit,
+				Include:     authz.Include{Conditional: q.IncludeConditional, Errors: q.IncludeErrors},
 			})
 		})
 	}
@@ -199,7 +213,10 @@ func collect(ctx context.Context, info *client.PageInfo, open func() (*authz.Lis
 	}
 	if why == local && info != nil {
 		*info = client.PageInfo{
-			ConsistencyToken: l.Token, DecisionTime: time.Unix(0, l.Time).UTC(), OmittedCount: int(l.Omitted.Count), MissingContext: l.Omitted.Missing,
+			ConsistencyToken: l.Token,
+			DecisionTime:     time.Unix(0, l.Time).UTC(),
+			OmittedCount:     int(l.Omitted.Count),
+			MissingContext:   l.Omitted.Missing,
 		}
 	}
 	return results, why

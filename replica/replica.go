@@ -130,8 +130,13 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 		memory = &follower.Memory{Limit: config.MaxBytes, Fix: "raise Config.MaxBytes, or copy less with Config.Permissions"}
 	}
 	r.follower = follower.Start(c, follower.Config{
-		Tenant: config.Tenant, Permissions: covered, Version: version(), MaxStaleness: config.MaxStaleness, Retention: retention,
-		Memory: memory, NewReader: r.newReader,
+		Tenant:       config.Tenant,
+		Permissions:  covered,
+		Version:      version(),
+		MaxStaleness: config.MaxStaleness,
+		Retention:    retention,
+		Memory:       memory,
+		NewReader:    r.newReader,
 	})
 	return r, nil
 }

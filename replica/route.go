@@ -135,8 +135,12 @@ func (r *Replica) acquireRemote(why reason) error {
 	case r.remote <- struct{}{}:
 		return nil
 	default:
-		return &client.Error{Code: codes.Code(apierr.ReplicaOverloaded.Code()), Reason: client.ReasonReplicaOverloaded,
-			Message: "the replica cannot answer (" + string(reasons[why]) + "), and too many queries are waiting for the cluster", Fix: "try again later"}
+		return &client.Error{
+			Code:    codes.Code(apierr.ReplicaOverloaded.Code()),
+			Reason:  client.ReasonReplicaOverloaded,
+			Message: "the replica cannot answer (" + string(reasons[why]) + "), and too many queries are waiting for the cluster",
+			Fix:     "try again later",
+		}
 	}
 }
 

@@ -84,7 +84,11 @@ func newCompiledCaveat(pacer *pace.Pacer, c *Caveat) (*CompiledCaveat, error) {
 		return nil, Errors{ErrorAt(c.BodyPos, "", "%v", err)}
 	}
 	out := &CompiledCaveat{
-		caveat: c, dialect: d, unused: unusedParams(c, ast), matches: usesPatterns(ast), quick: quick,
+		caveat:  c,
+		dialect: d,
+		unused:  unusedParams(c, ast),
+		matches: usesPatterns(ast),
+		quick:   quick,
 		unrestricted: sync.OnceValues(func() (programs, error) {
 			// Few caveats ever need these programs, so type-checking again is cheaper than keeping env and
 			// ast in memory.

@@ -92,8 +92,12 @@ const maxEffectSteps = 500_000
 // function must not be nil. It may block, or return an error to stop Diff. Diff returns no other errors.
 func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 	d := &differ{
-		pause: pause, old: newSide(old), new: newSide(new),
-		dependents: map[member][]dependent{}, seeds: map[changeSource][]seed{}, sameCaveats: map[string]bool{},
+		pause:       pause,
+		old:         newSide(old),
+		new:         newSide(new),
+		dependents:  map[member][]dependent{},
+		seeds:       map[changeSource][]seed{},
+		sameCaveats: map[string]bool{},
 	}
 	d.oldArrows, d.newArrows = newArrowInliner(d.old, d.new), newArrowInliner(d.new, d.old)
 	for _, def := range new.Definitions {
@@ -250,8 +254,14 @@ func (d *differ) compareMember(m member, old, new *Relation) {
 	}
 	d.seeds[m] = append(d.seeds[m], seed{m, dir})
 	d.changes = append(d.changes, Change{
-		Kind: kindOf(dir), Decl: declKindOf(new), Type: m.typ, Name: m.name, Before: old.line(), After: new.line(),
-		Text: d.sentence(m, old, new, kinds, same), KeepsAccess: same && kinds.direction() == 0,
+		Kind:        kindOf(dir),
+		Decl:        declKindOf(new),
+		Type:        m.typ,
+		Name:        m.name,
+		Before:      old.line(),
+		After:       new.line(),
+		Text:        d.sentence(m, old, new, kinds, same),
+		KeepsAccess: same && kinds.direction() == 0,
 	})
 }
 
@@ -309,8 +319,14 @@ func (d *differ) compareCaveats() {
 		case old == nil:
 			d.changes = append(d.changes, Change{Kind: Added, Decl: DeclCaveat, Name: c.Name, After: printCaveat(c), Text: "caveat " + c.Name + " is new"})
 		case !d.sameCaveat(c.Name):
-			d.changes = append(d.changes, Change{Kind: Changed, Decl: DeclCaveat, Name: c.Name, Before: printCaveat(old), After: printCaveat(c),
-				Text: caveatSentence(old, c)})
+			d.changes = append(d.changes, Change{
+				Kind:   Changed,
+				Decl:   DeclCaveat,
+				Name:   c.Name,
+				Before: printCaveat(old),
+				After:  printCaveat(c),
+				Text:   caveatSentence(old, c),
+			})
 		}
 	}
 	for _, c := range d.old.schema.Caveats {

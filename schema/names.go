@@ -152,8 +152,11 @@ func (s *Schema) CheckFilterRelation(f tuple.Filter) error {
 			return nil
 		}
 		err = &NotAllowedError{
-			Kind: TupleOnPermission, Field: "filter.relation", Value: f.Relation,
-			Message: "is a permission of " + d.Name + ", so no tuple can match", Hint: "name one of the relations that it is computed from",
+			Kind:    TupleOnPermission,
+			Field:   "filter.relation",
+			Value:   f.Relation,
+			Message: "is a permission of " + d.Name + ", so no tuple can match",
+			Hint:    "name one of the relations that it is computed from",
 		}
 	}
 	return err

@@ -76,34 +76,51 @@ func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
 	object := s.Definition(t.Object.Type)
 	if object == nil {
 		return &NotAllowedError{
-			Kind: UnknownType, Field: "object.type", Value: t.Object.Type,
-			Message: "is not a type of the schema", Hint: s.SuggestType(t.Object.Type),
+			Kind:    UnknownType,
+			Field:   "object.type",
+			Value:   t.Object.Type,
+			Message: "is not a type of the schema",
+			Hint:    s.SuggestType(t.Object.Type),
 		}
 	}
 	r := object.Relation(t.Relation)
 	if r == nil {
 		return &NotAllowedError{
-			Kind: UnknownRelation, Field: "relation", Value: t.Relation, Type: object.Name,
-			Message: "is not a relation of " + object.Name, Hint: s.SuggestPublic(t.Relation, object),
+			Kind:    UnknownRelation,
+			Field:   "relation",
+			Value:   t.Relation,
+			Type:    object.Name,
+			Message: "is not a relation of " + object.Name,
+			Hint:    s.SuggestPublic(t.Relation, object),
 		}
 	}
 	if r.IsPermission() {
 		return &NotAllowedError{
-			Kind: TupleOnPermission, Field: "relation", Value: t.Relation,
-			Message: "is a permission and cannot have tuples", Hint: "write to one of its relations",
+			Kind:    TupleOnPermission,
+			Field:   "relation",
+			Value:   t.Relation,
+			Message: "is a permission and cannot have tuples",
+			Hint:    "write to one of its relations",
 		}
 	}
 	subject := s.Definition(t.Subject.Type)
 	if subject == nil {
 		return &NotAllowedError{
-			Kind: UnknownType, Field: "subject.type", Value: t.Subject.Type,
-			Message: "is not a type of the schema", Hint: s.SuggestType(t.Subject.Type),
+			Kind:    UnknownType,
+			Field:   "subject.type",
+			Value:   t.Subject.Type,
+			Message: "is not a type of the schema",
+			Hint:    s.SuggestType(t.Subject.Type),
 		}
 	}
 	if name := t.Subject.Relation; name != "" && subject.Relation(name) == nil {
 		return &NotAllowedError{
-			Kind: UnknownRelation, Field: "subject.relation", Value: name, Type: subject.Name,
-			Message: "is not a relation of " + subject.Name, Hint: s.SuggestPublic(name, subject),
+			Kind:    UnknownRelation,
+			Field:   "subject.relation",
+			Value:   name,
+			Type:    subject.Name,
+			Message: "is not a relation of " + subject.Name,
+			Hint:    s.SuggestPublic(name, subject),
 		}
 	}
 	return s.subjectNotAllowed(object.Name+"#"+r.Name, r.Types, t)
@@ -124,8 +141,11 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 	accepts := "accepts " + strings.Join(accepted, " | ")
 	if len(matching) == 0 {
 		return &NotAllowedError{
-			Kind: SubjectNotAccepted, Field: "subject", Value: t.Subject.String(),
-			Message: "is not a subject that " + relation + " accepts", Hint: "it " + accepts,
+			Kind:    SubjectNotAccepted,
+			Field:   "subject",
+			Value:   t.Subject.String(),
+			Message: "is not a subject that " + relation + " accepts",
+			Hint:    "it " + accepts,
 		}
 	}
 	if t.Caveat != "" && !slices.ContainsFunc(s.Caveats, func(c *Caveat) bool { return c.Name == t.Caveat }) {
@@ -139,13 +159,19 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 			hint = relation + " " + accepts
 		}
 		return &NotAllowedError{
-			Kind: UnknownCaveat, Field: "caveat", Value: t.Caveat,
-			Message: "is not a caveat of the schema", Hint: hint,
+			Kind:    UnknownCaveat,
+			Field:   "caveat",
+			Value:   t.Caveat,
+			Message: "is not a caveat of the schema",
+			Hint:    hint,
 		}
 	}
 	err := &NotAllowedError{
-		Kind: TraitsNotAccepted, Field: "caveat", Value: t.Caveat,
-		Message: relation + " " + traitsNotAllowed(matching, t), Hint: "it " + accepts,
+		Kind:    TraitsNotAccepted,
+		Field:   "caveat",
+		Value:   t.Caveat,
+		Message: relation + " " + traitsNotAllowed(matching, t),
+		Hint:    "it " + accepts,
 	}
 	if t.Caveat == "" && !t.ExpireTime.IsZero() {
 		err.Field, err.Value = "expiration", t.ExpireTime.String()

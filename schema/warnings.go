@@ -375,7 +375,10 @@ func (v *validator) partialWarnings() {
 	for _, p := range v.schema.Partials {
 		if !v.spread[p] && !isIgnored(p.Doc, warnUnusedPartial) {
 			v.warnings = append(v.warnings, Warning{
-				Name: warnUnusedPartial, Permission: p.Name, Pos: p.Pos, Message: "this partial is unused and therefore not checked",
+				Name:       warnUnusedPartial,
+				Permission: p.Name,
+				Pos:        p.Pos,
+				Message:    "this partial is unused and therefore not checked",
 			})
 		}
 	}
@@ -386,7 +389,10 @@ func (v *validator) caveatWarnings() {
 		for _, p := range v.unused[c] {
 			if p.Pos != (Pos{}) && !isIgnored(c.Doc, warnUnusedParameter) {
 				v.warnings = append(v.warnings, Warning{
-					Name: warnUnusedParameter, Permission: c.Name, Pos: p.Pos, Message: fmt.Sprintf("the expression does not use %q", p.Name),
+					Name:       warnUnusedParameter,
+					Permission: c.Name,
+					Pos:        p.Pos,
+					Message:    fmt.Sprintf("the expression does not use %q", p.Name),
 				})
 			}
 		}

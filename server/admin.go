@@ -43,7 +43,9 @@ func (c *TelemetryConfig) listenAdmin(log *slog.Logger) (net.Listener, error) {
 func serveAdmin(listener net.Listener, metrics prometheus.Gatherer, notReady func() string, log *slog.Logger) *http.Server {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{
-		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelError), MaxRequestsInFlight: 4, Timeout: time.Minute,
+		ErrorLog:            slog.NewLogLogger(log.Handler(), slog.LevelError),
+		MaxRequestsInFlight: 4,
+		Timeout:             time.Minute,
 	}))
 	mux.HandleFunc("GET /healthz", serveLiveness)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
@@ -59,8 +61,11 @@ func serveAdmin(listener net.Listener, metrics prometheus.Gatherer, notReady fun
 	mux.HandleFunc("/debug/pprof/symbol", loopbackOnly(pprof.Symbol))
 	mux.HandleFunc("/debug/pprof/trace", loopbackOnly(pprof.Trace))
 	server := &http.Server{
-		Handler: mux, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
-		MaxHeaderBytes: 64 << 10, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+		Handler:           mux,
+		ReadHeaderTimeout: 10 * time.Second,
+		IdleTimeout:       2 * time.Minute,
+		MaxHeaderBytes:    64 << 10,
+		ErrorLog:          slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 	go func() {
 		if err := server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {

@@ -113,13 +113,22 @@ func (c *callers) authenticator(service *iam.Service) guard.Authenticator {
 }
 
 var (
-	errExpired = &authz.Error{Reason: apierr.KeyExpired, Message: "the key, or what the keys file allows the caller, has expired",
-		Fix: `use a new key, or change "expires-at=" in the server's keys file`}
+	errExpired = &authz.Error{
+		Reason:  apierr.KeyExpired,
+		Message: "the key, or what the keys file allows the caller, has expired",
+		Fix:     `use a new key, or change "expires-at=" in the server's keys file`,
+	}
 	errWrongClock     = &authz.Error{Reason: apierr.NodeNotReady, Message: clock.ErrWrong.Error(), Fix: "try another node"}
-	errBrokenKeysFile = &authz.Error{Reason: apierr.CallerNotAllowed, Message: "the server's keys file is broken, and the line for this ID token has changed",
-		Fix: "fix the line that the server's log names"}
-	errIAMToken = &authz.Error{Reason: guard.ErrWrongKey.Reason, Message: "this node has no IAM, so it accepts no IAM token",
-		Fix: `start it with --iam-master-key-file, or send a key; "pemba key create" creates one`}
+	errBrokenKeysFile = &authz.Error{
+		Reason:  apierr.CallerNotAllowed,
+		Message: "the server's keys file is broken, and the line for this ID token has changed",
+		Fix:     "fix the line that the server's log names",
+	}
+	errIAMToken = &authz.Error{
+		Reason:  guard.ErrWrongKey.Reason,
+		Message: "this node has no IAM, so it accepts no IAM token",
+		Fix:     `start it with --iam-master-key-file, or send a key; "pemba key create" creates one`,
+	}
 )
 
 // find implements guard.Authenticator. It identifies the caller by the bearer token, which is a key,
@@ -245,6 +254,9 @@ func hasClaim(name string, claim any, value string) bool {
 // arguments give the kind and the name of the caller's credential. The third is the start of the line that
 // the operator should add.
 func unlistedCallerError(what, name, line string) *authz.Error {
-	return &authz.Error{Reason: apierr.CallerNotAllowed, Message: fmt.Sprintf("no line of the server's keys file is for %s %q", what, name),
-		Fix: fmt.Sprintf("add a line %q to the file, or send a key", line+" scopes=...")}
+	return &authz.Error{
+		Reason:  apierr.CallerNotAllowed,
+		Message: fmt.Sprintf("no line of the server's keys file is for %s %q", what, name),
+		Fix:     fmt.Sprintf("add a line %q to the file, or send a key", line+" scopes=..."),
+	}
 }

@@ -43,9 +43,12 @@ func (c *DecisionLogConfig) validate() error {
 
 // open opens the decision log, or returns nil if none is configured. c must have passed validate.
 func (c *DecisionLogConfig) open(log *slog.Logger) (*decisionlog.Log, error) {
-	config := decisionlog.Config{Context: c.Context, OnError: func(err error) {
-		log.Warn("failed to write the decision log, so its lines are dropped", "err", err)
-	}}
+	config := decisionlog.Config{
+		Context: c.Context,
+		OnError: func(err error) {
+			log.Warn("failed to write the decision log, so its lines are dropped", "err", err)
+		},
+	}
 	config.Sample, _ = decisionlog.ParseSample(c.Sample)
 	switch c.File {
 	case "":

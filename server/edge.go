@@ -145,8 +145,14 @@ func (c *EdgeConfig) permissionsByTenant() (map[string]authz.PermissionSet, erro
 func (c *Config) loadEdge() (config edge.Config, err error) {
 	e := &c.Edge
 	config = edge.Config{
-		Addrs: e.Follow, Insecure: e.Insecure, MaxStaleness: c.MaxStaleness, Retention: cmp.Or(c.HistoryRetention, cluster.DefaultHistoryRetention),
-		Version: c.Version, MemoryLimit: c.MemoryLimit, NodeID: c.NodeID, Log: c.Log,
+		Addrs:        e.Follow,
+		Insecure:     e.Insecure,
+		MaxStaleness: c.MaxStaleness,
+		Retention:    cmp.Or(c.HistoryRetention, cluster.DefaultHistoryRetention),
+		Version:      c.Version,
+		MemoryLimit:  c.MemoryLimit,
+		NodeID:       c.NodeID,
+		Log:          c.Log,
 	}
 	if config.Tenants, err = e.permissionsByTenant(); err != nil {
 		return config, err

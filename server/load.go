@@ -85,8 +85,13 @@ func readPolicy(log *slog.Logger, file string, o validationfile.Options) (*polic
 		return nil, fmt.Errorf("%s: %d tuples; at most %d can be loaded at the start: use \"pemba import\"", file, len(tuples), store.MaxUpdates)
 	}
 	return &policy{
-		file: file, digest: sha256.Sum256(data), schema: f.Schema.Text, constraints: f.Constraints(), tuples: tuples,
-		model: f.Model, storeName: f.StoreName,
+		file:        file,
+		digest:      sha256.Sum256(data),
+		schema:      f.Schema.Text,
+		constraints: f.Constraints(),
+		tuples:      tuples,
+		model:       f.Model,
+		storeName:   f.StoreName,
 	}, nil
 }
 

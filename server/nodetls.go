@@ -55,7 +55,8 @@ func loadNodeTLS(log *slog.Logger, c *ClusterConfig) (*reloader[nodeTLS], error)
 func nodeTLSConfig(f *reloader[nodeTLS]) *cluster.NodeTLS {
 	return &cluster.NodeTLS{
 		Server: &tls.Config{
-			MinVersion: tls.VersionTLS13, ClientAuth: tls.RequireAnyClientCert,
+			MinVersion:       tls.VersionTLS13,
+			ClientAuth:       tls.RequireAnyClientCert,
 			GetCertificate:   func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &f.current().pair, nil },
 			VerifyConnection: func(s tls.ConnectionState) error { return f.current().verify(s, x509.ExtKeyUsageClientAuth) },
 		},

@@ -79,7 +79,8 @@ func tlsConfig(f *reloader[tlsServer]) *tls.Config {
 		return nil
 	}
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, NextProtos: guard.Protocols,
+		MinVersion:         tls.VersionTLS12,
+		NextProtos:         guard.Protocols,
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return f.current().config, nil },
 	}
 }

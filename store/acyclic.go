@@ -376,8 +376,12 @@ const newObject ObjectID = 1 << 31
 
 func newLiveHierarchy(g *generation, single SingleRelations) *liveHierarchy {
 	h := &liveHierarchy{
-		g: g, single: single, changed: map[objectRelation]ObjectID{}, newIDs: map[tuple.Object]ObjectID{},
-		byName: map[string]*liveType{}, bySym: map[Sym]*liveType{},
+		g:       g,
+		single:  single,
+		changed: map[objectRelation]ObjectID{},
+		newIDs:  map[tuple.Object]ObjectID{},
+		byName:  map[string]*liveType{},
+		bySym:   map[Sym]*liveType{},
 	}
 	h.appendParents = h.appendLiveParents
 	return h

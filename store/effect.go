@@ -70,7 +70,13 @@ func (a *applier) report(i int, c *Command, out Outcome) {
 	e := a.effects
 	if out.Code == OK && !out.Replayed {
 		a.store.onEffect(&Effect{
-			Revision: a.rev, Index: i, Incarnation: a.state.incarnation, Time: a.state.time, Command: c, Deleted: e.deleted, Written: e.written,
+			Revision:    a.rev,
+			Index:       i,
+			Incarnation: a.state.incarnation,
+			Time:        a.state.time,
+			Command:     c,
+			Deleted:     e.deleted,
+			Written:     e.written,
 		})
 	}
 	clear(e.deleted)

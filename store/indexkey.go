@@ -24,8 +24,12 @@ type pattern [partCount]uint32
 func (g *generation) patternOf(id ShapeID, object, subject ObjectID) pattern {
 	sh := g.syms.Shape(id)
 	return pattern{
-		partObject: uint32(object), partSubject: uint32(subject), partType: uint32(sh.Type), partRelation: uint32(sh.Relation),
-		partSubjectType: uint32(sh.SubjectType), partSubjectRelation: uint32(max(sh.SubjectRelation, SymWildcard)),
+		partObject:          uint32(object),
+		partSubject:         uint32(subject),
+		partType:            uint32(sh.Type),
+		partRelation:        uint32(sh.Relation),
+		partSubjectType:     uint32(sh.SubjectType),
+		partSubjectRelation: uint32(max(sh.SubjectRelation, SymWildcard)),
 	}
 }
 

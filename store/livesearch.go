@@ -78,8 +78,12 @@ func (s *liveSearch) isWanted(ref uint32) bool { return s.g.liveUntil(ref) > s.a
 // expired. Like the other iteration methods, it stops and returns false as soon as yield returns false.
 func (s *liveSearch) eachKey(orders []keyOrder, yield func(suffix uint32) bool) bool {
 	p := pattern{
-		partObject: uint32(s.object), partSubject: uint32(s.subject), partType: uint32(s.shapes.typ), partRelation: uint32(s.shapes.relation),
-		partSubjectType: uint32(s.shapes.subjectType), partSubjectRelation: uint32(s.shapes.subjectRelation),
+		partObject:          uint32(s.object),
+		partSubject:         uint32(s.subject),
+		partType:            uint32(s.shapes.typ),
+		partRelation:        uint32(s.shapes.relation),
+		partSubjectType:     uint32(s.shapes.subjectType),
+		partSubjectRelation: uint32(s.shapes.subjectRelation),
 	}
 	if s.shapes.noUsersets {
 		p[partSubjectRelation] = uint32(SymWildcard)

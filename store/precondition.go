@@ -224,8 +224,10 @@ func (g *generation) class(e EmptyShape) class {
 		return class{}
 	}
 	sh := Shape{
-		Type: syms.Lookup(e.Type), Relation: syms.Lookup(e.Relation),
-		SubjectType: syms.Lookup(e.SubjectType), SubjectRelation: syms.Lookup(e.SubjectRelation),
+		Type:            syms.Lookup(e.Type),
+		Relation:        syms.Lookup(e.Relation),
+		SubjectType:     syms.Lookup(e.SubjectType),
+		SubjectRelation: syms.Lookup(e.SubjectRelation),
 	}
 	if e.Wildcard {
 		sh.SubjectRelation = SymWildcard

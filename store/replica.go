@@ -95,7 +95,11 @@ func (s *Store) captureReplica(tenant string, incarnation uint64) (*Capture, *ge
 	}
 	c := &Capture{
 		state: &state{
-			revision: st.revision, horizon: st.revision, clusterID: st.clusterID, incarnation: st.incarnation, level: st.level,
+			revision:    st.revision,
+			horizon:     st.revision,
+			clusterID:   st.clusterID,
+			incarnation: st.incarnation,
+			level:       st.level,
 		},
 		tenants:   []captured{ts.capture()},
 		selection: &selection{},

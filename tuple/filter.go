@@ -145,8 +145,12 @@ func (f Filter) ValidatePrecondition() error {
 // Filter returns the filter that selects only the tuple with this key.
 func (k Key) Filter() Filter {
 	f := Filter{
-		Type: k.Object.Type, ID: k.Object.ID, Relation: k.Relation,
-		SubjectType: k.Subject.Type, SubjectID: k.Subject.ID, SubjectRelation: k.Subject.Relation,
+		Type:            k.Object.Type,
+		ID:              k.Object.ID,
+		Relation:        k.Relation,
+		SubjectType:     k.Subject.Type,
+		SubjectID:       k.Subject.ID,
+		SubjectRelation: k.Subject.Relation,
 	}
 	if f.SubjectRelation == "" {
 		f.SubjectRelation = NonUserset

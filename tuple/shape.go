@@ -16,8 +16,11 @@ type Shape struct {
 // Shape returns the shape of t.
 func (t Tuple) Shape() Shape {
 	return Shape{
-		Type: t.Object.Type, Relation: t.Relation,
-		SubjectType: t.Subject.Type, SubjectRelation: t.Subject.Relation, IsWildcard: t.Subject.IsWildcard(),
+		Type:            t.Object.Type,
+		Relation:        t.Relation,
+		SubjectType:     t.Subject.Type,
+		SubjectRelation: t.Subject.Relation,
+		IsWildcard:      t.Subject.IsWildcard(),
 	}
 }
 

@@ -36,8 +36,12 @@ func (t *Tuple) UnmarshalJSON(data []byte) error {
 		return err
 	}
 	*t = Tuple{
-		Object: fields.Object, Relation: fields.Relation, Subject: fields.Subject,
-		Caveat: caveat, Context: cmp.Or(context, fields.Context), ExpireTime: cmp.Or(fields.ExpireTime, fields.ProtoExpireTime),
+		Object:     fields.Object,
+		Relation:   fields.Relation,
+		Subject:    fields.Subject,
+		Caveat:     caveat,
+		Context:    cmp.Or(context, fields.Context),
+		ExpireTime: cmp.Or(fields.ExpireTime, fields.ProtoExpireTime),
 	}
 	return nil
 }

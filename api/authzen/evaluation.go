@@ -27,7 +27,9 @@ func (s *server) Evaluation(ctx context.Context, r *pb.EvaluationRequest) (*pb.E
 		return nil, err
 	}
 	result, err := s.Service.Check(ctx, tenant, authz.CheckRequest{
-		Model: authz.ModelSelector{ID: modelOf(ctx)}, Query: q, Consistency: s.consistency(),
+		Model:       authz.ModelSelector{ID: modelOf(ctx)},
+		Query:       q,
+		Consistency: s.consistency(),
 	})
 	if err != nil && !isDenial(err) {
 		return nil, err
@@ -47,7 +49,11 @@ func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb
 	}
 	if len(r.GetEvaluations()) == 0 {
 		single, err := s.Evaluation(ctx, &pb.EvaluationRequest{
-			StoreId: r.GetStoreId(), Subject: r.GetSubject(), Action: r.GetAction(), Resource: r.GetResource(), Context: r.GetContext(),
+			StoreId:  r.GetStoreId(),
+			Subject:  r.GetSubject(),
+			Action:   r.GetAction(),
+			Resource: r.GetResource(),
+			Context:  r.GetContext(),
 		})
 		return &pb.EvaluationsResponse{Evaluations: []*pb.EvaluationResponse{single}}, err
 	}
@@ -119,8 +125,14 @@ func (b *batchContexts) of(ctx context.Context, item *pb.EvaluationsItemRequest)
 	}
 	b.size += sources.size()
 	if b.size > maxRequestBytes {
-		return decodedContext{}, &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitByteCount, Limit: maxRequestBytes, Field: "evaluations",
-			Message: fmt.Sprintf("with their defaults, the evaluations have more than %d bytes of different contexts", maxRequestBytes), Fix: "send fewer at a time"}
+		return decodedContext{}, &authz.Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitByteCount,
+			Limit:   maxRequestBytes,
+			Field:   "evaluations",
+			Message: fmt.Sprintf("with their defaults, the evaluations have more than %d bytes of different contexts", maxRequestBytes),
+			Fix:     "send fewer at a time",
+		}
 	}
 	var q authz.Query
 	err := addContexts(&q, sources)
@@ -153,7 +165,9 @@ func (s *server) evaluate(ctx context.Context, store string, items []*pb.Evaluat
 		return nil, err
 	}
 	batch, err := s.Service.BatchCheck(ctx, tenant, authz.BatchRequest{
-		Model: authz.ModelSelector{ID: modelOf(ctx)}, Queries: queries, Consistency: s.consistency(),
+		Model:       authz.ModelSelector{ID: modelOf(ctx)},
+		Queries:     queries,
+		Consistency: s.consistency(),
 	})
 	if err != nil {
 		return nil, err

@@ -21,8 +21,14 @@ func (s *server) SubjectSearch(ctx context.Context, r *pb.SubjectSearchRequest) 
 		return nil, err
 	}
 	list, err := s.Service.ListSubjects(ctx, tenant, authz.ListSubjectsRequest{
-		Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: s.consistency(), Cursor: r.GetPage().GetToken(),
-		Object: q.Object, Permission: q.Permission, Type: q.Subject.Type, Context: q.Context, Include: authz.IncludeAll,
+		Model:       authz.ModelSelector{ID: modelOf(ctx)},
+		Consistency: s.consistency(),
+		Cursor:      r.GetPage().GetToken(),
+		Object:      q.Object,
+		Permission:  q.Permission,
+		Type:        q.Subject.Type,
+		Context:     q.Context,
+		Include:     authz.IncludeAll,
 	})
 	if err != nil {
 		return nil, err
@@ -45,8 +51,14 @@ func (s *server) ResourceSearch(ctx context.Context, r *pb.ResourceSearchRequest
 		return nil, err
 	}
 	list, err := s.Service.ListObjects(ctx, tenant, authz.ListObjectsRequest{
-		Model: authz.ModelSelector{ID: modelOf(ctx)}, Consistency: s.consistency(), Cursor: r.GetPage().GetToken(),
-		Type: q.Object.Type, Permission: q.Permission, Subject: q.Subject, Context: q.Context, Include: authz.IncludeAll,
+		Model:       authz.ModelSelector{ID: modelOf(ctx)},
+		Consistency: s.consistency(),
+		Cursor:      r.GetPage().GetToken(),
+		Type:        q.Object.Type,
+		Permission:  q.Permission,
+		Subject:     q.Subject,
+		Context:     q.Context,
+		Include:     authz.IncludeAll,
 	})
 	if err != nil {
 		return nil, err
@@ -102,7 +114,9 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 		return nil, e
 	}
 	request := authz.CheckRequest{
-		Model: authz.ModelSelector{ID: modelOf(ctx)}, Query: q, Consistency: s.consistency(),
+		Model:       authz.ModelSelector{ID: modelOf(ctx)},
+		Query:       q,
+		Consistency: s.consistency(),
 	}
 	tenant, err := tenantOf(ctx, r.GetStoreId())
 	if err != nil {

@@ -58,7 +58,12 @@ func Register(guarded *guard.Server, c Config) {
 	c.BatchLimit = cmp.Or(c.BatchLimit, openfga.DefaultBatchLimit)
 	desc := &pb.AuthZenService_ServiceDesc
 	guarded.Register(guard.Service{
-		Desc: desc, Impl: &server{Config: c}, Rules: rules, Status: statusOf, IDPlacement: guard.IDInHeader, MaxRequestBytes: maxRequestBytes,
+		Desc:            desc,
+		Impl:            &server{Config: c},
+		Rules:           rules,
+		Status:          statusOf,
+		IDPlacement:     guard.IDInHeader,
+		MaxRequestBytes: maxRequestBytes,
 	})
 	guarded.Gateway(guard.Gateway{
 		Services: []string{desc.ServiceName},
@@ -67,7 +72,8 @@ func Register(guarded *guard.Server, c Config) {
 			// accessPath covers these too, but spans are named after their pattern.
 			accessPath + "evaluation": guard.AuthKey, accessPath + "evaluations": guard.AuthKey, accessPath + "search/{kind}": guard.AuthKey,
 		},
-		Handler: newGateway, MaxRequestBytes: maxRequestBytes,
+		Handler:         newGateway,
+		MaxRequestBytes: maxRequestBytes,
 		Reject: func(w http.ResponseWriter, r *http.Request, e *authz.Error) {
 			returnRequestID(w, r)
 			openfga.WriteError(w, r, e)

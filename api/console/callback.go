@@ -18,7 +18,8 @@ const serverCallback = "server"
 // The last path element identifies the provider. It is serverCallback, the ID of an IAM federation, or
 // "users" for IAM user accounts.
 var callback = guard.Handler{
-	Pattern: "GET " + Path + "callback/{federation}", Rule: guard.PublicRoute,
+	Pattern: "GET " + Path + "callback/{federation}",
+	Rule:    guard.PublicRoute,
 	Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := r.PathValue("federation")
 		page := "iam/callback/" + url.PathEscape(name)

@@ -77,10 +77,14 @@ func NewPlayground(files ...File) (*Playground, error) {
 func (p *Playground) Register(server *guard.Server, service *authz.Service) {
 	p.service = service
 	server.Handle(
-		guard.Handler{Pattern: "GET " + playFilesURL, Rule: guard.PublicRoute, Handler: withSecurityHeaders(func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Content-Type", "application/json")
-			_, _ = w.Write(p.files) // fails only if the client is gone
-		})},
+		guard.Handler{
+			Pattern: "GET " + playFilesURL,
+			Rule:    guard.PublicRoute,
+			Handler: withSecurityHeaders(func(w http.ResponseWriter, _ *http.Request) {
+				w.Header().Set("Content-Type", "application/json")
+				_, _ = w.Write(p.files) // fails only if the client is gone
+			}),
+		},
 		guard.Handler{Pattern: "POST " + playPath, Rule: playRule, Body: guard.BodyOther, Handler: withSecurityHeaders(p.serve)},
 	)
 }

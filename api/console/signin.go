@@ -82,8 +82,11 @@ func (s *SignIn) redeem(ctx context.Context) (map[string]any, *authz.Error) {
 	form, err := url.ParseQuery(string(guard.Body(ctx)))
 	code := oidc.Code{Value: form.Get("code"), Verifier: form.Get("code_verifier"), RedirectURI: form.Get("redirect_uri"), Issuer: form.Get("iss")}
 	if err != nil || code.Value == "" || code.Verifier == "" || !strings.HasSuffix(code.RedirectURI, Path+"callback/"+serverCallback) {
-		return nil, &authz.Error{Reason: apierr.InvalidField, Message: "this is not a sign-in to the console",
-			Fix: "send a form with code, code_verifier and the console's redirect_uri"}
+		return nil, &authz.Error{
+			Reason:  apierr.InvalidField,
+			Message: "this is not a sign-in to the console",
+			Fix:     "send a form with code, code_verifier and the console's redirect_uri",
+		}
 	}
 	if err := s.redemptions.Admit(guard.CallerOf(ctx).Address, s.Issuer); err != nil {
 		return nil, guard.DomainError(err)

@@ -111,16 +111,28 @@ func (c *call) findShare() (*pool, work.Owner) {
 
 var (
 	// ErrNoKey is the error that an Authenticator returns for a request without credentials.
-	ErrNoKey = &authz.Error{Reason: apierr.MissingKey, Message: "this server requires a key",
-		Fix: `send "authorization: Bearer KEY"; the pemba command reads the key from --key-file, --key or PEMBA_KEY`}
+	ErrNoKey = &authz.Error{
+		Reason:  apierr.MissingKey,
+		Message: "this server requires a key",
+		Fix:     `send "authorization: Bearer KEY"; the pemba command reads the key from --key-file, --key or PEMBA_KEY`,
+	}
 	// ErrWrongKey is the error that an Authenticator returns for an unknown key.
-	ErrWrongKey = &authz.Error{Reason: apierr.InvalidKey, Message: "the key is not valid on this server",
-		Fix: `use a key from the server's keys file; "pemba key create" creates one`}
+	ErrWrongKey = &authz.Error{
+		Reason:  apierr.InvalidKey,
+		Message: "the key is not valid on this server",
+		Fix:     `use a key from the server's keys file; "pemba key create" creates one`,
+	}
 
-	errPrivilegesChanged = &authz.Error{Reason: apierr.PrivilegesChanged, Message: "what the caller may do has changed",
-		Fix: "open the stream again"}
-	errTokenEnded = &authz.Error{Reason: apierr.PrivilegesChanged, Message: "the IAM token of the stream has expired",
-		Fix: "open the stream again with a new token"}
+	errPrivilegesChanged = &authz.Error{
+		Reason:  apierr.PrivilegesChanged,
+		Message: "what the caller may do has changed",
+		Fix:     "open the stream again",
+	}
+	errTokenEnded = &authz.Error{
+		Reason:  apierr.PrivilegesChanged,
+		Message: "the IAM token of the stream has expired",
+		Fix:     "open the stream again with a new token",
+	}
 )
 
 // authenticate passes the request's bearer token to the Authenticator. If the request has no

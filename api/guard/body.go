@@ -108,8 +108,13 @@ type bodyCounter struct {
 func (b *bodyCounter) Write(part []byte) (n int, err error) {
 	b.size += len(part)
 	if limit := b.call.method.MaxRequestBytes; b.size > limit {
-		return 0, &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitByteCount, Limit: int64(limit),
-			Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", limit)}
+		return 0, &authz.Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitByteCount,
+			Limit:   int64(limit),
+			Message: "the request is too long",
+			Fix:     fmt.Sprintf("the limit is %d bytes", limit),
+		}
 	}
 	b.held, err = b.call.holdRequest(b.held, b.size, false)
 	return len(part), err
@@ -153,8 +158,13 @@ func (*bodyReader) Close() error { return nil }
 
 // tooLarge returns the error for an n-byte request that exceeds its method's size limit.
 func tooLarge(n, limit int) *authz.Error {
-	return &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitByteCount, Limit: int64(limit),
-		Message: fmt.Sprintf("the request has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", limit)}
+	return &authz.Error{
+		Reason:  apierr.RequestTooLarge,
+		Detail:  apierr.LimitByteCount,
+		Limit:   int64(limit),
+		Message: fmt.Sprintf("the request has %d bytes", n),
+		Fix:     fmt.Sprintf("the limit is %d", limit),
+	}
 }
 
 // maxObjects limits the number of protobuf messages or JSON objects in one request. It is enough for 10,000
@@ -174,6 +184,11 @@ func maxObjectsIn(maxBytes int) int {
 // tooMany returns the error for a request that contains too many items. The noun is "objects", "arrays" or
 // "values".
 func tooMany(noun string, limit int) *authz.Error {
-	return &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount, Limit: int64(limit),
-		Message: fmt.Sprintf("the request has more than %d %s", limit, noun), Fix: "split it"}
+	return &authz.Error{
+		Reason:  apierr.RequestTooLarge,
+		Detail:  apierr.LimitItemCount,
+		Limit:   int64(limit),
+		Message: fmt.Sprintf("the request has more than %d %s", limit, noun),
+		Fix:     "split it",
+	}
 }

@@ -206,10 +206,15 @@ func newConnTable(limit int, proxies Proxies, rejections *rejectionLog) *connTab
 	anonymous := max(limit/4, 2)
 	size := int64(max(limit-anonymous, 1))
 	return &connTable{
-		clients: &budget{Budget: work.Budget{Name: "connections", Size: size}, pool: ClientPool, reason: apierr.ConnectionLimitExceeded},
-		limit:   limit, maxAnonymous: anonymous, rejections: rejections, proxies: proxies,
-		open: map[*conn]struct{}{}, waiting: connQueues{}, anonymous: connQueues{},
-		ended: map[string]*recentCount{},
+		clients:      &budget{Budget: work.Budget{Name: "connections", Size: size}, pool: ClientPool, reason: apierr.ConnectionLimitExceeded},
+		limit:        limit,
+		maxAnonymous: anonymous,
+		rejections:   rejections,
+		proxies:      proxies,
+		open:         map[*conn]struct{}{},
+		waiting:      connQueues{},
+		anonymous:    connQueues{},
+		ended:        map[string]*recentCount{},
 	}
 }
 
@@ -217,8 +222,13 @@ func newConnTable(limit int, proxies Proxies, rejections *rejectionLog) *connTab
 // must call await before it reads from the connection.
 func (t *connTable) add(raw net.Conn) *conn {
 	c := &conn{
-		Conn: raw, raw: raw, table: t, served: make(chan struct{}), admitted: make(chan struct{}), lingering: map[*call]struct{}{},
-		jitter: randomJitter(),
+		Conn:      raw,
+		raw:       raw,
+		table:     t,
+		served:    make(chan struct{}),
+		admitted:  make(chan struct{}),
+		lingering: map[*call]struct{}{},
+		jitter:    randomJitter(),
 	}
 	c.peer, c.isProxy = t.proxies.peer(raw.RemoteAddr())
 	t.mu.Lock()
@@ -315,8 +325,10 @@ func (t *connTable) unlock() {
 	for _, victim := range evicted {
 		victim.raw.Close()
 		victim.releaseLingering()
-		t.rejections.add(victim.peer.address, "", &authz.Error{Reason: apierr.ConnectionLimitExceeded,
-			Message: fmt.Sprintf("closed the oldest connection without credentials; this node's limit is %d, of which each address gets a share", t.maxAnonymous)})
+		t.rejections.add(victim.peer.address, "", &authz.Error{
+			Reason:  apierr.ConnectionLimitExceeded,
+			Message: fmt.Sprintf("closed the oldest connection without credentials; this node's limit is %d, of which each address gets a share", t.maxAnonymous),
+		})
 	}
 }
 

@@ -78,9 +78,15 @@ func (d directConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, path stri
 	}
 	x.hasPipe = true
 	p := &pipe{
-		ctx: ctx, outer: x.call, httpHeader: x.Header(), headers: responseHeaders{path, http.Header{}},
-		requests: make(chan proto.Message), targets: make(chan proto.Message), filled: make(chan struct{}),
-		started: make(chan struct{}), done: make(chan struct{}),
+		ctx:        ctx,
+		outer:      x.call,
+		httpHeader: x.Header(),
+		headers:    responseHeaders{path, http.Header{}},
+		requests:   make(chan proto.Message),
+		targets:    make(chan proto.Message),
+		filled:     make(chan struct{}),
+		started:    make(chan struct{}),
+		done:       make(chan struct{}),
 	}
 	p.closeSend = sync.OnceFunc(func() { close(p.requests) })
 	p.start = sync.OnceFunc(func() {

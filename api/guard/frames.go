@@ -24,9 +24,11 @@ const (
 )
 
 // errMalformedFrames is only logged. The client just sees its connection close.
-var errMalformedFrames = &authz.Error{Reason: apierr.InvalidRequest,
+var errMalformedFrames = &authz.Error{
+	Reason:  apierr.InvalidRequest,
 	Message: "closed an anonymous HTTP/2 connection that sent too many malformed or oversized gRPC calls, or exceeded the stream limit",
-	Fix:     "if this is your proxy, have it use HTTP/1.1 for requests that are not gRPC"}
+	Fix:     "if this is your proxy, have it use HTTP/1.1 for requests that are not gRPC",
+}
 
 // A frameReader keeps an anonymous client from filling gRPC's queue of responses, which holds up to 10,000
 // entries of any size for each connection. It passes the client's frames to gRPC one at a time, and only while

@@ -50,8 +50,11 @@ func (s *Server) Gateway(g Gateway) {
 	}
 	add := func(pattern string, m Method) {
 		s.paths.Handle(pattern, &route{
-			server: s, method: s.completeMethod(&method{Method: m, service: httpService, shortName: pattern, isBridge: true}),
-			prepare: func(*http.Request) BodyFormat { return BodyJSON }, serve: serve, reject: g.Reject,
+			server:  s,
+			method:  s.completeMethod(&method{Method: m, service: httpService, shortName: pattern, isBridge: true}),
+			prepare: func(*http.Request) BodyFormat { return BodyJSON },
+			serve:   serve,
+			reject:  g.Reject,
 		})
 	}
 	for pattern, auth := range g.Patterns {

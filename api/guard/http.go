@@ -65,14 +65,16 @@ type route struct {
 // handlerRoute registers the rule of h and returns its route.
 func (s *Server) handlerRoute(h Handler) *route {
 	m := s.addMethod(&method{
-		Method:  Method{Rule: h.Rule, Name: h.Pattern, IsRoute: true, IsStream: h.Rule.Kind == KindLongStream || h.Rule.Interruptible},
-		service: httpService, shortName: h.Pattern,
+		Method:    Method{Rule: h.Rule, Name: h.Pattern, IsRoute: true, IsStream: h.Rule.Kind == KindLongStream || h.Rule.Interruptible},
+		service:   httpService,
+		shortName: h.Pattern,
 	})
 	if h.Reject == nil {
 		h.Reject = WriteError
 	}
 	return &route{
-		server: s, method: m,
+		server:  s,
+		method:  m,
 		prepare: func(*http.Request) BodyFormat { return h.Body },
 		serve: func(x *exchange, r *http.Request) error {
 			h.Handler.ServeHTTP(x, r)
@@ -144,9 +146,13 @@ func headersOf(r *http.Request) metadata.MD {
 // another host, to prevent DNS rebinding attacks.
 func (s *Server) checkOrigin(r *http.Request) error {
 	if err := s.origins.Check(r); err != nil {
-		return &authz.Error{Reason: apierr.OriginNotAllowed, Message: "the request comes from a web page of another origin",
+		return &authz.Error{
+			Reason:  apierr.OriginNotAllowed,
+			Message: "the request comes from a web page of another origin",
 			Fix: "send it from a non-browser client or from a page of this server, or start the server with --cors-allowed-origins; " +
-				"behind a proxy, set --public-url", Err: err}
+				"behind a proxy, set --public-url",
+			Err: err,
+		}
 	}
 	if s.Authenticator != nil && !s.AcceptsAnyKey {
 		return nil
@@ -158,9 +164,13 @@ func (s *Server) checkOrigin(r *http.Request) error {
 	if p, ok := peer.FromContext(r.Context()); !ok || host == "" || system.IsLoopback(host) || !isLoopback(p.LocalAddr) {
 		return nil
 	}
-	return &authz.Error{Reason: apierr.OriginNotAllowed, Detail: apierr.Case("host_header"), Message: "the Host header does not name this machine",
+	return &authz.Error{
+		Reason:  apierr.OriginNotAllowed,
+		Detail:  apierr.Case("host_header"),
+		Message: "the Host header does not name this machine",
 		Fix: "without keys, a loopback address answers only as localhost or by its IP address; " +
-			"to use other names, start the server with --keys-file, or with --public-url and --allow-unauthenticated"}
+			"to use other names, start the server with --keys-file, or with --public-url and --allow-unauthenticated",
+	}
 }
 
 func isLoopback(a net.Addr) bool {

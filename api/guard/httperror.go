@@ -74,11 +74,18 @@ func WriteError(w http.ResponseWriter, e *authz.Error) {
 }
 
 // unknownPath handles requests for paths that no API has registered.
-var unknownPath = Handler{Pattern: "/", Rule: PublicRoute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-	WriteError(w, unknownPathError(r))
-})}
+var unknownPath = Handler{
+	Pattern: "/",
+	Rule:    PublicRoute,
+	Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		WriteError(w, unknownPathError(r))
+	}),
+}
 
 func unknownPathError(r *http.Request) *authz.Error {
-	return &authz.Error{Reason: apierr.PathNotFound, Message: "this server has nothing at this path for " + r.Method,
-		Fix: "check path and method; some methods are available only over gRPC"}
+	return &authz.Error{
+		Reason:  apierr.PathNotFound,
+		Message: "this server has nothing at this path for " + r.Method,
+		Fix:     "check path and method; some methods are available only over gRPC",
+	}
 }

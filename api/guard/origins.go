@@ -37,7 +37,9 @@ func (s *Server) allowOrigins(origins []string) {
 		}
 	}
 	s.http.Handler = cors.New(cors.Options{
-		AllowedOrigins: origins, AllowedMethods: []string{"GET", "POST", "PUT", "PATCH", "DELETE"}, AllowedHeaders: []string{"*"},
+		AllowedOrigins: origins,
+		AllowedMethods: []string{"GET", "POST", "PUT", "PATCH", "DELETE"},
+		AllowedHeaders: []string{"*"},
 		ExposedHeaders: []string{
 			"Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin", CorrelationHeader, "Pemba-Consistency-Token", "Pemba-Truncated",
 			"Openfga-Authorization-Model-Id", "Retry-After",

@@ -53,9 +53,17 @@ type port struct {
 
 func newPort(c Config, conns *connTable, stopping context.Context) *port {
 	return &port{
-		TransportCredentials: insecure.NewCredentials(), tls: c.TLS, conns: conns, http: make(chan net.Conn), stopping: stopping,
-		cas: c.ClientCAs, recheck: c.Recheck, log: c.Log, maxAge: c.MaxConnectionAge, maxHeaders: maxHeaderBytes + c.MaxTokenBytes,
-		wrongProtocol: newRejectionLog(c.Log, "rejected requests on the wrong protocol"),
+		TransportCredentials: insecure.NewCredentials(),
+		tls:                  c.TLS,
+		conns:                conns,
+		http:                 make(chan net.Conn),
+		stopping:             stopping,
+		cas:                  c.ClientCAs,
+		recheck:              c.Recheck,
+		log:                  c.Log,
+		maxAge:               c.MaxConnectionAge,
+		maxHeaders:           maxHeaderBytes + c.MaxTokenBytes,
+		wrongProtocol:        newRejectionLog(c.Log, "rejected requests on the wrong protocol"),
 	}
 }
 

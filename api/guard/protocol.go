@@ -11,8 +11,12 @@ import (
 
 // errGRPCOverHTTP1 is the error for a gRPC request that arrives over HTTP/1, typically from a misconfigured
 // proxy. The opposite mistake, a non-gRPC request over HTTP/2, is rejected by gRPC itself with status 415.
-var errGRPCOverHTTP1 = &authz.Error{Reason: apierr.InvalidRequest, Detail: apierr.Case("grpc_over_http1"), Message: "this gRPC request arrived over HTTP/1",
-	Fix: `give the proxy a backend for gRPC that uses only HTTP/2 (nginx: grpc_pass; HAProxy: "alpn h2" or "proto h2" on the server line)`}
+var errGRPCOverHTTP1 = &authz.Error{
+	Reason:  apierr.InvalidRequest,
+	Detail:  apierr.Case("grpc_over_http1"),
+	Message: "this gRPC request arrived over HTTP/1",
+	Fix:     `give the proxy a backend for gRPC that uses only HTTP/2 (nginx: grpc_pass; HAProxy: "alpn h2" or "proto h2" on the server line)`,
+}
 
 // isGRPC reports whether contentType is a gRPC content type. It reports false for gRPC-Web.
 func isGRPC(contentType string) bool {

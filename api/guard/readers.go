@@ -8,9 +8,11 @@ import (
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
 
-var errNoMemoryForReader = &authz.Error{Reason: apierr.SlowReader,
+var errNoMemoryForReader = &authz.Error{
+	Reason:  apierr.SlowReader,
 	Message: "this node is almost out of memory, and has ended the streams that may keep old data in it",
-	Fix:     "continue from the last cursor or token, and read faster; if this happens often, raise --memory-limit"}
+	Fix:     "continue from the last cursor or token, and read faster; if this happens often, raise --memory-limit",
+}
 
 // EndReaders aborts the reads, lists, exports, watches and replica streams that started before the given
 // time, and returns how many it aborted. This frees memory, because such a stream pins the version of the

@@ -32,15 +32,28 @@ func reasonOf(ctx context.Context) (string, error) {
 	reason, err := url.PathUnescape(values[0])
 	switch {
 	case err != nil || len(values) > 1 || !utf8.ValidString(reason):
-		return "", &authz.Error{Reason: apierr.InvalidField, Field: "reason", Message: "the header " + reasonHeader + " is malformed",
-			Fix: "send it once, as percent-encoded UTF-8; write a percent sign as %25"}
+		return "", &authz.Error{
+			Reason:  apierr.InvalidField,
+			Field:   "reason",
+			Message: "the header " + reasonHeader + " is malformed",
+			Fix:     "send it once, as percent-encoded UTF-8; write a percent sign as %25",
+		}
 	case len(reason) > maxReasonBytes:
-		return "", &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitByteCount, Field: "reason",
-			Message: fmt.Sprintf("the reason has %d bytes", len(reason)),
-			Fix:     fmt.Sprintf("send at most %d", maxReasonBytes), Metadata: map[string]string{"limit": fmt.Sprint(maxReasonBytes)}}
+		return "", &authz.Error{
+			Reason:   apierr.RequestTooLarge,
+			Detail:   apierr.LimitByteCount,
+			Field:    "reason",
+			Message:  fmt.Sprintf("the reason has %d bytes", len(reason)),
+			Fix:      fmt.Sprintf("send at most %d", maxReasonBytes),
+			Metadata: map[string]string{"limit": fmt.Sprint(maxReasonBytes)},
+		}
 	case strings.ContainsFunc(reason, isControl):
-		return "", &authz.Error{Reason: apierr.InvalidField, Field: "reason", Message: "the reason contains a line break or another control character",
-			Fix: "write one line of plain text"}
+		return "", &authz.Error{
+			Reason:  apierr.InvalidField,
+			Field:   "reason",
+			Message: "the reason contains a line break or another control character",
+			Fix:     "write one line of plain text",
+		}
 	}
 	return reason, nil
 }

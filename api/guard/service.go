@@ -52,9 +52,15 @@ func (s *Server) wrapService(service Service) *grpc.ServiceDesc {
 		rule.MaxRequestBytes = cmp.Or(rule.MaxRequestBytes, service.MaxRequestBytes)
 		delete(unused, name)
 		return s.addMethod(&method{
-			Method:  Method{Rule: rule, Name: desc.ServiceName + "/" + name, IsStream: isStream, ClientStreams: clientStreams},
-			service: desc.ServiceName, shortName: name, subject: service.Subject, status: service.Status, isBare: service.Bare,
-			path: "/" + desc.ServiceName + "/" + name, impl: service.Impl, idPlacement: service.IDPlacement,
+			Method:      Method{Rule: rule, Name: desc.ServiceName + "/" + name, IsStream: isStream, ClientStreams: clientStreams},
+			service:     desc.ServiceName,
+			shortName:   name,
+			subject:     service.Subject,
+			status:      service.Status,
+			isBare:      service.Bare,
+			path:        "/" + desc.ServiceName + "/" + name,
+			impl:        service.Impl,
+			idPlacement: service.IDPlacement,
 		})
 	}
 	desc.Methods = slices.Clone(desc.Methods)

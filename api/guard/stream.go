@@ -110,8 +110,11 @@ func (c *call) startWatchdog() (stop func()) {
 			stalled = 0
 		}
 		if stalled >= m.maxStall {
-			c.abort(&authz.Error{Reason: apierr.SlowReader,
-				Message: fmt.Sprintf("the client received nothing for %v", m.maxStall), Fix: "read faster or request less"})
+			c.abort(&authz.Error{
+				Reason:  apierr.SlowReader,
+				Message: fmt.Sprintf("the client received nothing for %v", m.maxStall),
+				Fix:     "read faster or request less",
+			})
 		}
 		if timer != nil {
 			timer.Reset(interval)

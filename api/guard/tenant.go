@@ -80,9 +80,12 @@ func CheckTenantHeader(ctx context.Context, field, tenant string) error {
 		// On a test node, each key has its own default tenant.
 		isOwnDefault := c.caller.Privileges != nil && name == c.caller.Privileges.Default
 		if isOtherTenant(name) && !isOwnDefault {
-			return &authz.Error{Reason: apierr.MissingField, Field: field,
+			return &authz.Error{
+				Reason:  apierr.MissingField,
+				Field:   field,
 				Message: fmt.Sprintf("%s is missing, which means %q, but the %s header names %q", field, authz.DefaultTenant, TenantHeader, Truncate(name, MaxQuoted)),
-				Fix:     "set the field, because the header does not select the tenant in this API"}
+				Fix:     "set the field, because the header does not select the tenant in this API",
+			}
 		}
 	}
 	return nil

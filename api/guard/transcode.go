@@ -120,10 +120,15 @@ func (s *Server) transcodingRoutes(t Transcoding, pattern string, translator htt
 	// from the gRPC method's own rule.
 	rule := Rule{Kind: KindWrite, Auth: t.Patterns[pattern], MaxRequestBytes: t.MaxRequestBytes}
 	general := &route{
-		server: s, prepare: t.prepare, reject: t.Reject,
+		server:  s,
+		prepare: t.prepare,
+		reject:  t.Reject,
 		method: s.completeMethod(&method{
-			Method:  Method{Rule: rule, Name: pattern, IsRoute: true},
-			service: httpService, shortName: pattern, subject: t.Subject, isBridge: true,
+			Method:    Method{Rule: rule, Name: pattern, IsRoute: true},
+			service:   httpService,
+			shortName: pattern,
+			subject:   t.Subject,
+			isBridge:  true,
 		}),
 		serve: func(x *exchange, r *http.Request) error {
 			if t.NoQuery && r.Method == http.MethodPost && r.URL.RawQuery != "" {
@@ -267,12 +272,18 @@ func (t *translation) rejection() error {
 	case http.StatusNotFound:
 		return unknownPathError(r)
 	case http.StatusHTTPVersionNotSupported:
-		return &authz.Error{Reason: apierr.InvalidRequest, Detail: apierr.Case("grpc_only"),
+		return &authz.Error{
+			Reason:  apierr.InvalidRequest,
+			Detail:  apierr.Case("grpc_only"),
 			Message: "clients of this method send a stream, which is possible only over gRPC",
-			Fix:     "use a gRPC client"}
+			Fix:     "use a gRPC client",
+		}
 	case http.StatusMethodNotAllowed:
-		return &authz.Error{Reason: apierr.MethodNotAllowed, Message: "this path does not support the HTTP method " + r.Method,
-			Fix: "use " + t.Header().Get("Allow")}
+		return &authz.Error{
+			Reason:  apierr.MethodNotAllowed,
+			Message: "this path does not support the HTTP method " + r.Method,
+			Fix:     "use " + t.Header().Get("Allow"),
+		}
 	}
 	e := t.explain()
 	e.Err = t.readErr

@@ -144,8 +144,10 @@ func (t *unfinishedTable) evictFor(newcomer *call, b *budget) bool {
 	}
 	t.removeLocked(victim)
 	victim.evict(&authz.Error{
-		Reason: b.reason, Message: "the request had not arrived, and has made way for another, because this node's budget " + b.Name + " is used up",
-		Fix: "send the whole request without pauses", Metadata: map[string]string{"budget": b.Name, "owner": victim.owner.String(), "pool": b.pool},
+		Reason:   b.reason,
+		Message:  "the request had not arrived, and has made way for another, because this node's budget " + b.Name + " is used up",
+		Fix:      "send the whole request without pauses",
+		Metadata: map[string]string{"budget": b.Name, "owner": victim.owner.String(), "pool": b.pool},
 	})
 	return true
 }

@@ -29,12 +29,17 @@ type accessServer struct {
 var accessRule = guard.Rule{Kind: guard.KindCheck, Scopes: authz.ScopeCheck}
 
 func (ic *interceptor) accessService() Mounted {
-	return Mounted{Desc: &pb.AccessService_ServiceDesc, Impl: &accessServer{interceptor: ic}, Status: ic.status, Rules: guard.Rules{
-		"Authenticate":   accessRule,
-		"Authorize":      accessRule,
-		"BatchAuthorize": accessRule,
-		"VerifyChunks":   accessRule,
-	}}
+	return Mounted{
+		Desc:   &pb.AccessService_ServiceDesc,
+		Impl:   &accessServer{interceptor: ic},
+		Status: ic.status,
+		Rules: guard.Rules{
+			"Authenticate":   accessRule,
+			"Authorize":      accessRule,
+			"BatchAuthorize": accessRule,
+			"VerifyChunks":   accessRule,
+		},
+	}
 }
 
 // Authenticate returns the subject that owns an IAM token, an API key or a request signature. If the request
@@ -63,9 +68,12 @@ func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 	if err != nil {
 		return nil, accessError(err, consistency)
 	}
-	return &pb.AuthenticateResponse{Caller: pbCaller(c), Groups: mapSlice(groups, func(g *core.Group) *pb.CallerGroup {
-		return &pb.CallerGroup{Id: g.ID, Name: g.Name}
-	})}, nil
+	return &pb.AuthenticateResponse{
+		Caller: pbCaller(c),
+		Groups: mapSlice(groups, func(g *core.Group) *pb.CallerGroup {
+			return &pb.CallerGroup{Id: g.ID, Name: g.Name}
+		}),
+	}, nil
 }
 
 // checkCredential checks that r has exactly one credential, and that the credential is well formed. If the
@@ -167,8 +175,13 @@ func (s *accessServer) BatchAuthorize(ctx context.Context, r *pb.BatchAuthorizeR
 }
 
 func actionResult(r *core.ActionResult) *pb.ActionResult {
-	out := &pb.ActionResult{Decision: decisionOf(r.Allowed), Permission: r.Permission, ResourcePath: pbResources(r.Path), Index: uint32(r.Index),
-		MissingScope: pbMissingScope(r.MissingScope)}
+	out := &pb.ActionResult{
+		Decision:     decisionOf(r.Allowed),
+		Permission:   r.Permission,
+		ResourcePath: pbResources(r.Path),
+		Index:        uint32(r.Index),
+		MissingScope: pbMissingScope(r.MissingScope),
+	}
 	if r.Binding != nil {
 		out.Grant = pbGrant(*r.Binding)
 	}
@@ -247,7 +260,11 @@ func decisionOf(allowed bool) pembav1.Decision {
 
 func pbCaller(c *core.Principal) *pb.Caller {
 	return &pb.Caller{
-		Subject: pbSubject(c.Subject), Impersonator: pbSubject(c.Impersonator),
-		KeyId: c.KeyID, TokenId: c.TokenID, ExpireTime: protoTime(c.ExpiresAt * int64(time.Second)), SessionName: c.SessionName,
+		Subject:      pbSubject(c.Subject),
+		Impersonator: pbSubject(c.Impersonator),
+		KeyId:        c.KeyID,
+		TokenId:      c.TokenID,
+		ExpireTime:   protoTime(c.ExpiresAt * int64(time.Second)),
+		SessionName:  c.SessionName,
 	}
 }

@@ -71,9 +71,15 @@ func signatureOf(g *pb.Signature) (*core.Signature, error) {
 		return nil, invalid("signature.valid_duration", "it is out of range", "send 1 to 604,800 whole seconds, or omit it")
 	}
 	return &core.Signature{
-		AccessKeyID: g.GetAccessKeyId(), SessionToken: g.GetSessionToken(), StringToSign: g.GetStringToSign(), Signature: g.GetSignature(),
-		SignedAt: g.GetSignTime().GetSeconds(), ExpiresIn: lifetime.GetSeconds(), Region: g.GetRegion(), Service: g.GetService(),
-		Alternative: g.GetAlternativeStringToSign(),
+		AccessKeyID:  g.GetAccessKeyId(),
+		SessionToken: g.GetSessionToken(),
+		StringToSign: g.GetStringToSign(),
+		Signature:    g.GetSignature(),
+		SignedAt:     g.GetSignTime().GetSeconds(),
+		ExpiresIn:    lifetime.GetSeconds(),
+		Region:       g.GetRegion(),
+		Service:      g.GetService(),
+		Alternative:  g.GetAlternativeStringToSign(),
 	}, nil
 }
 

@@ -61,8 +61,12 @@ func (s accessKeyService) listOperations(
 
 func protoAccessKey(k *core.AccessKey) *awscompatibility.AccessKey {
 	return &awscompatibility.AccessKey{
-		Id: k.ID, ServiceAccountId: k.AccountID, CreatedAt: protoTime(k.CreatedAt), Description: k.Description, KeyId: k.KeyID(),
-		LastUsedAt: protoTime(k.LastUsedAt),
+		Id:               k.ID,
+		ServiceAccountId: k.AccountID,
+		CreatedAt:        protoTime(k.CreatedAt),
+		Description:      k.Description,
+		KeyId:            k.KeyID(),
+		LastUsedAt:       protoTime(k.LastUsedAt),
 	}
 }
 
@@ -78,12 +82,18 @@ func (s temporaryKeyService) createEphemeral(
 	ctx context.Context, call *core.Call, r *awscompatibility.CreateEphemeralAccessKeyRequest,
 ) (*awscompatibility.CreateEphemeralAccessKeyResponse, error) {
 	k, err := s.iam.CreateEphemeralKey(ctx, call, core.EphemeralKeyRequest{
-		AccountID: r.GetSubjectId(), SessionName: r.GetSessionName(), Policy: r.GetPolicy(), Duration: r.GetDuration().AsDuration(),
+		AccountID:   r.GetSubjectId(),
+		SessionName: r.GetSessionName(),
+		Policy:      r.GetPolicy(),
+		Duration:    r.GetDuration().AsDuration(),
 	})
 	if err != nil {
 		return nil, err
 	}
 	return &awscompatibility.CreateEphemeralAccessKeyResponse{
-		AccessKeyId: k.ID, Secret: k.Secret, SessionToken: k.SessionToken, ExpiresAt: &timestamppb.Timestamp{Seconds: k.ExpiresAt},
+		AccessKeyId:  k.ID,
+		Secret:       k.Secret,
+		SessionToken: k.SessionToken,
+		ExpiresAt:    &timestamppb.Timestamp{Seconds: k.ExpiresAt},
 	}, nil
 }

@@ -44,8 +44,10 @@ func (s accountService) create(ctx context.Context, call *core.Call, r *iamv1.Cr
 
 func (s accountService) update(ctx context.Context, call *core.Call, r *iamv1.UpdateServiceAccountRequest) (*operation.Operation, error) {
 	return operationOf(s.iam.UpdateAccount(ctx, call, core.AccountUpdate{
-		ID: r.GetServiceAccountId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
-		ExpiresAt: timeOf(r.GetExpiresAt()), Fields: updatedFields(r),
+		ID:        r.GetServiceAccountId(),
+		About:     core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
+		ExpiresAt: timeOf(r.GetExpiresAt()),
+		Fields:    updatedFields(r),
 	}))
 }
 
@@ -79,7 +81,13 @@ func protoAccount(a *core.Account) *iamv1.ServiceAccount {
 		state = iamv1.ServiceAccount_SUSPENDED
 	}
 	return &iamv1.ServiceAccount{
-		Id: a.ID, FolderId: a.FolderID, CreatedAt: protoTime(a.CreatedAt), Name: a.Name, Description: a.Description,
-		Labels: a.Labels, Status: state, ExpiresAt: protoTime(a.ExpiresAt),
+		Id:          a.ID,
+		FolderId:    a.FolderID,
+		CreatedAt:   protoTime(a.CreatedAt),
+		Name:        a.Name,
+		Description: a.Description,
+		Labels:      a.Labels,
+		Status:      state,
+		ExpiresAt:   protoTime(a.ExpiresAt),
 	}
 }

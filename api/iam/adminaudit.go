@@ -37,7 +37,10 @@ func (admin adminServer) listAuditEvents(ctx context.Context, call *core.Call, r
 		return nil, err
 	}
 	return &pb.ListAuditEventsResponse{
-		Events: mapSlice(page.Events, pbEvent), NextPageToken: page.Next, UnreachableNodeIds: page.Missing, Complete: len(page.Missing) == 0,
+		Events:             mapSlice(page.Events, pbEvent),
+		NextPageToken:      page.Next,
+		UnreachableNodeIds: page.Missing,
+		Complete:           len(page.Missing) == 0,
 	}, nil
 }
 
@@ -52,7 +55,10 @@ func timeOrZero(t *timestamppb.Timestamp) time.Time {
 func pbEvent(e *core.RecordedEvent) *pb.AuditEvent {
 	source, _, _ := strings.Cut(strings.TrimPrefix(e.Type(), "yandex.cloud.audit."), ".")
 	out := &pb.AuditEvent{
-		EventId: e.Record.ID, EventSource: source, EventType: e.Type(), EventTime: timestamppb.New(e.Record.Time),
+		EventId:           e.Record.ID,
+		EventSource:       source,
+		EventType:         e.Type(),
+		EventTime:         timestamppb.New(e.Record.Time),
 		ResourceMetadata:  pathOfEvent(e),
 		RequestMetadata:   &pb.AuditRequestMetadata{RemoteAddress: e.Record.Address, UserAgent: e.UserAgent, RequestId: e.RequestID},
 		RequestParameters: parametersIn(e.Parameters),
@@ -112,16 +118,23 @@ func pathOfEvent(e *core.RecordedEvent) *pb.AuditResourceMetadata {
 
 func authenticationOf(e *core.RecordedEvent) *pb.AuditAuthentication {
 	out := &pb.AuditAuthentication{
-		Authenticated: proto.Bool(true), SubjectType: auditType(e.Subject.Type), SubjectId: e.Subject.ID, SubjectName: e.SubjectNames.Name,
-		FederationId: e.SubjectNames.FederationID, FederationName: e.SubjectNames.FederationName,
+		Authenticated:  proto.Bool(true),
+		SubjectType:    auditType(e.Subject.Type),
+		SubjectId:      e.Subject.ID,
+		SubjectName:    e.SubjectNames.Name,
+		FederationId:   e.SubjectNames.FederationID,
+		FederationName: e.SubjectNames.FederationName,
 	}
 	if out.FederationId != "" {
 		out.FederationType = "PRIVATE_FEDERATION"
 	}
 	if e.TokenID != "" || e.KeyID != "" {
 		out.TokenInfo = &pb.AuditTokenInfo{
-			IamTokenId: e.TokenID, KeyId: e.KeyID,
-			ImpersonatorId: e.Impersonator.ID, ImpersonatorType: auditType(e.Impersonator.Type), ImpersonatorName: e.ImpersonatorNames.Name,
+			IamTokenId:       e.TokenID,
+			KeyId:            e.KeyID,
+			ImpersonatorId:   e.Impersonator.ID,
+			ImpersonatorType: auditType(e.Impersonator.Type),
+			ImpersonatorName: e.ImpersonatorNames.Name,
 		}
 	}
 	return out

@@ -10,8 +10,11 @@ import (
 
 func pbResourceKind(k *catalog.Kind) *pb.ResourceKind {
 	return &pb.ResourceKind{
-		Id: k.ID, PermissionPrefix: k.Permissions, ParentKinds: k.Parents,
-		ServiceAccountRequirement: accountRequirements[k.Account], NodeServiceAccountRequirement: accountRequirements[k.NodeAccount],
+		Id:                            k.ID,
+		PermissionPrefix:              k.Permissions,
+		ParentKinds:                   k.Parents,
+		ServiceAccountRequirement:     accountRequirements[k.Account],
+		NodeServiceAccountRequirement: accountRequirements[k.NodeAccount],
 	}
 }
 
@@ -39,7 +42,10 @@ func (admin adminServer) getCatalog(ctx context.Context, call *core.Call, _ *pb.
 
 func (admin adminServer) setService(ctx context.Context, call *core.Call, r *pb.SetServiceRequest) (*pb.SetServiceResponse, error) {
 	declared := catalog.Service{
-		Name: r.GetName(), Version: r.GetExpectedVersion(), Kinds: map[string]catalog.ServiceKind{}, Roles: map[string]catalog.ServiceRole{},
+		Name:    r.GetName(),
+		Version: r.GetExpectedVersion(),
+		Kinds:   map[string]catalog.ServiceKind{},
+		Roles:   map[string]catalog.ServiceRole{},
 	}
 	for id, k := range r.GetKinds() {
 		declared.Kinds[id] = catalog.ServiceKind{Plural: k.GetPlural(), Parents: k.GetParents(), Actions: k.GetActions()}

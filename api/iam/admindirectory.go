@@ -63,7 +63,10 @@ func pbNamedSubject(s core.NamedSubject) *pb.NamedSubject {
 
 func pbNamedGrant(g core.NamedGrant) *pb.NamedGrant {
 	return &pb.NamedGrant{
-		RoleId: g.RoleID, RoleName: g.RoleName, Subject: pbNamedSubject(g.Subject), ResourcePath: mapSlice(g.Path, pbNamedResource),
-		ExpireTime: protoTime(g.ExpiresAt),
+		RoleId:       g.RoleID,
+		RoleName:     g.RoleName,
+		Subject:      pbNamedSubject(g.Subject),
+		ResourcePath: mapSlice(g.Path, pbNamedResource),
+		ExpireTime:   protoTime(g.ExpiresAt),
 	}
 }

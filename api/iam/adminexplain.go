@@ -45,8 +45,13 @@ func (admin adminServer) explainAccess(ctx context.Context, call *core.Call, r *
 	}
 	reason, message := denialOf(why)
 	return &pb.ExplainAccessResponse{
-		Allowed: why.Allowed, Grants: mapSlice(why.Bindings, pbGrant), ResourcePath: pbResources(why.Path),
-		SuggestedRoles: mapSlice(why.SuggestedRoles, pbSuggestedRole), DisplayNames: why.Names, DenialReason: reason, Message: message,
+		Allowed:        why.Allowed,
+		Grants:         mapSlice(why.Bindings, pbGrant),
+		ResourcePath:   pbResources(why.Path),
+		SuggestedRoles: mapSlice(why.SuggestedRoles, pbSuggestedRole),
+		DisplayNames:   why.Names,
+		DenialReason:   reason,
+		Message:        message,
 	}, nil
 }
 

@@ -14,7 +14,10 @@ func (admin adminServer) addKey(ctx context.Context, call *core.Call, r *pb.AddK
 		return nil, err
 	}
 	return &pb.AddKeyResponse{
-		KeyId: k.ID, ServiceAccountId: k.AccountID, CreateTime: protoTime(k.CreatedAt), KeyAlgorithm: fmt.Sprint("RSA_", k.Bits),
+		KeyId:            k.ID,
+		ServiceAccountId: k.AccountID,
+		CreateTime:       protoTime(k.CreatedAt),
+		KeyAlgorithm:     fmt.Sprint("RSA_", k.Bits),
 	}, nil
 }
 

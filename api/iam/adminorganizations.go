@@ -12,14 +12,21 @@ func (admin adminServer) createOrganization(ctx context.Context, call *core.Call
 		return nil, invalid("name", "it is missing", "set it to the name of the new organization")
 	}
 	op, err := admin.iam.CreateOrganization(ctx, call, core.InitializeRequest{
-		OrganizationName: r.GetName(), CloudName: r.GetCloudName(), FolderName: r.GetFolderName(),
-		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(),
+		OrganizationName: r.GetName(),
+		CloudName:        r.GetCloudName(),
+		FolderName:       r.GetFolderName(),
+		AccountName:      r.GetServiceAccountName(),
+		PublicPEM:        r.GetPublicKey(),
 	})
 	return responseOf(op, err, func(op *core.Operation) *pb.CreateOrganizationResponse {
 		created := op.Initialized
 		return &pb.CreateOrganizationResponse{
-			OrganizationId: created.OrganizationID, CloudId: created.CloudID, FolderId: created.FolderID,
-			ServiceAccountId: created.AccountID, KeyId: created.KeyID, OperationId: op.ID,
+			OrganizationId:   created.OrganizationID,
+			CloudId:          created.CloudID,
+			FolderId:         created.FolderID,
+			ServiceAccountId: created.AccountID,
+			KeyId:            created.KeyID,
+			OperationId:      op.ID,
 		}
 	})
 }

@@ -14,8 +14,15 @@ func (admin adminServer) getIdentityProvider(ctx context.Context, call *core.Cal
 	if err != nil {
 		return nil, err
 	}
-	out := &pb.IdentityProvider{Issuer: p.Issuer, ClientIds: p.ClientIDs, NameClaim: p.NameClaim, GroupsClaim: p.GroupsClaim, TrustEmail: p.TrustEmail,
-		ConsoleClientId: p.ConsoleClientID, Generation: p.Generation()}
+	out := &pb.IdentityProvider{
+		Issuer:          p.Issuer,
+		ClientIds:       p.ClientIDs,
+		NameClaim:       p.NameClaim,
+		GroupsClaim:     p.GroupsClaim,
+		TrustEmail:      p.TrustEmail,
+		ConsoleClientId: p.ConsoleClientID,
+		Generation:      p.Generation(),
+	}
 	if p.MaxLoginAge != 0 {
 		out.MaxLoginAge = durationpb.New(p.MaxLoginAge)
 	}
@@ -33,9 +40,15 @@ func (admin adminServer) getIdentityProvider(ctx context.Context, call *core.Cal
 func (admin adminServer) setIdentityProvider(ctx context.Context, call *core.Call, r *pb.SetIdentityProviderRequest) (*pb.SetIdentityProviderResponse, error) {
 	p := r.GetIdentityProvider()
 	op, err := admin.iam.SetProvider(ctx, call, r.GetFederationId(), core.Provider{
-		Issuer: p.GetIssuer(), ClientIDs: p.GetClientIds(), NameClaim: p.GetNameClaim(), GroupsClaim: p.GetGroupsClaim(),
-		TrustEmail: p.GetTrustEmail(), MaxLoginAge: p.GetMaxLoginAge().AsDuration(),
-		ConsoleClientID: p.GetConsoleClientId(), ConsoleSecret: r.ConsoleClientSecret, IfGeneration: p.GetGeneration(),
+		Issuer:          p.GetIssuer(),
+		ClientIDs:       p.GetClientIds(),
+		NameClaim:       p.GetNameClaim(),
+		GroupsClaim:     p.GetGroupsClaim(),
+		TrustEmail:      p.GetTrustEmail(),
+		MaxLoginAge:     p.GetMaxLoginAge().AsDuration(),
+		ConsoleClientID: p.GetConsoleClientId(),
+		ConsoleSecret:   r.ConsoleClientSecret,
+		IfGeneration:    p.GetGeneration(),
 	})
 	return responseOf(op, err, func(op *core.Operation) *pb.SetIdentityProviderResponse {
 		return &pb.SetIdentityProviderResponse{OperationId: op.ID}

@@ -9,7 +9,10 @@ import (
 
 func pbRegisteredResource(r *core.Registered) *pb.RegisteredResource {
 	return &pb.RegisteredResource{
-		Resource: pbResource(r.Resource), Parent: pbResource(r.Parent), ServiceAccountId: r.AccountID, NodeServiceAccountId: r.NodeAccountID,
+		Resource:             pbResource(r.Resource),
+		Parent:               pbResource(r.Parent),
+		ServiceAccountId:     r.AccountID,
+		NodeServiceAccountId: r.NodeAccountID,
 	}
 }
 

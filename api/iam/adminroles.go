@@ -9,8 +9,14 @@ import (
 
 func pbRole(r *core.Role) *pb.Role {
 	return &pb.Role{
-		Id: r.ID, Description: r.Description, Permissions: r.Permissions, IncludedRoleIds: r.Includes, ResourceKinds: r.Kinds,
-		OrganizationId: r.OrganizationID, Name: r.Name, CreateTime: protoTime(r.CreatedAt),
+		Id:              r.ID,
+		Description:     r.Description,
+		Permissions:     r.Permissions,
+		IncludedRoleIds: r.Includes,
+		ResourceKinds:   r.Kinds,
+		OrganizationId:  r.OrganizationID,
+		Name:            r.Name,
+		CreateTime:      protoTime(r.CreatedAt),
 	}
 }
 
@@ -36,7 +42,11 @@ func (admin adminServer) updateRole(ctx context.Context, call *core.Call, r *pb.
 		return nil, invalid(maskName, "the mask is missing", "name the fields to update")
 	}
 	op, err := admin.iam.UpdateRole(ctx, call, core.RoleUpdate{
-		ID: r.GetRoleId(), Name: r.GetName(), Description: r.GetDescription(), Permissions: r.GetPermissions(), Fields: fields,
+		ID:          r.GetRoleId(),
+		Name:        r.GetName(),
+		Description: r.GetDescription(),
+		Permissions: r.GetPermissions(),
+		Fields:      fields,
 	})
 	return responseOf(op, err, func(op *core.Operation) *pb.UpdateRoleResponse {
 		return &pb.UpdateRoleResponse{Role: pbRole(op.Role), OperationId: op.ID}

@@ -17,7 +17,10 @@ func (admin adminServer) setAccountScopes(ctx context.Context, call *core.Call, 
 
 func (admin adminServer) listAccountScopes(ctx context.Context, call *core.Call, r *pb.ListAccountScopesRequest) (*pb.ListAccountScopesResponse, error) {
 	found, next, err := admin.iam.ScopedAccounts(ctx, call, r.GetOrganizationId(), pageIn(r))
-	return &pb.ListAccountScopesResponse{NextPageToken: next, Accounts: mapSlice(found, func(a *core.Account) *pb.AccountScopes {
-		return &pb.AccountScopes{ServiceAccountId: a.ID, Name: a.Name, FolderId: a.FolderID, Scopes: a.Scopes.Names, Tenants: a.Scopes.Tenants}
-	})}, err
+	return &pb.ListAccountScopesResponse{
+		NextPageToken: next,
+		Accounts: mapSlice(found, func(a *core.Account) *pb.AccountScopes {
+			return &pb.AccountScopes{ServiceAccountId: a.ID, Name: a.Name, FolderId: a.FolderID, Scopes: a.Scopes.Names, Tenants: a.Scopes.Tenants}
+		}),
+	}, err
 }

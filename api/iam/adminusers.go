@@ -10,15 +10,22 @@ import (
 
 func pbUser(u *core.User) *pb.User {
 	return &pb.User{
-		Id: u.ID, Type: string(u.Type), CreateTime: protoTime(u.CreatedAt), OrganizationIds: u.Organizations,
-		FederationId: u.FederationID, Login: u.Name(), Email: u.Email,
+		Id:              u.ID,
+		Type:            string(u.Type),
+		CreateTime:      protoTime(u.CreatedAt),
+		OrganizationIds: u.Organizations,
+		FederationId:    u.FederationID,
+		Login:           u.Name(),
+		Email:           u.Email,
 	}
 }
 
 func (admin adminServer) addUser(ctx context.Context, call *core.Call, r *pb.AddUserRequest) (*pb.AddUserResponse, error) {
 	op, err := admin.iam.AddUser(ctx, call, r.GetOrganizationId(), core.User{
-		Type:  cmp.Or(core.SubjectType(r.GetType()), core.UserAccount),
-		Login: r.GetLogin(), Email: r.GetEmail(), FederationID: r.GetFederationId(),
+		Type:         cmp.Or(core.SubjectType(r.GetType()), core.UserAccount),
+		Login:        r.GetLogin(),
+		Email:        r.GetEmail(),
+		FederationID: r.GetFederationId(),
 	})
 	return responseOf(op, err, func(op *core.Operation) *pb.AddUserResponse {
 		return &pb.AddUserResponse{User: pbUser(op.User), OperationId: op.ID}

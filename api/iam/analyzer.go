@@ -21,6 +21,8 @@ func (ic *interceptor) analyzer() Mounted {
 
 func protoBindingAt(b core.BindingAt) *iamv1.SubjectAccessBinding {
 	return &iamv1.SubjectAccessBinding{
-		RoleId: b.RoleID, Resource: &iamv1.Resource{Id: b.Resource.ID, Type: b.Resource.Kind}, SubjectId: b.Subject.ID,
+		RoleId:    b.RoleID,
+		Resource:  &iamv1.Resource{Id: b.Resource.ID, Type: b.Resource.Kind},
+		SubjectId: b.Subject.ID,
 	}
 }

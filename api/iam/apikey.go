@@ -41,7 +41,10 @@ func (s apiKeyService) create(ctx context.Context, call *core.Call, r *iamv1.Cre
 		scopes = append(slices.Clone(scopes), old)
 	}
 	k, secret, err := s.iam.CreateAPIKey(ctx, call, core.APIKey{
-		AccountID: r.GetServiceAccountId(), Description: r.GetDescription(), Scopes: scopes, ExpiresAt: timeOf(r.GetExpiresAt()),
+		AccountID:   r.GetServiceAccountId(),
+		Description: r.GetDescription(),
+		Scopes:      scopes,
+		ExpiresAt:   timeOf(r.GetExpiresAt()),
 	})
 	if err != nil {
 		return nil, err
@@ -51,7 +54,11 @@ func (s apiKeyService) create(ctx context.Context, call *core.Call, r *iamv1.Cre
 
 func (s apiKeyService) update(ctx context.Context, call *core.Call, r *iamv1.UpdateApiKeyRequest) (*operation.Operation, error) {
 	return operationOf(s.iam.UpdateAPIKey(ctx, call, core.APIKeyUpdate{
-		ID: r.GetApiKeyId(), Description: r.GetDescription(), Scopes: r.GetScopes(), ExpiresAt: timeOf(r.GetExpiresAt()), Fields: updatedFields(r),
+		ID:          r.GetApiKeyId(),
+		Description: r.GetDescription(),
+		Scopes:      r.GetScopes(),
+		ExpiresAt:   timeOf(r.GetExpiresAt()),
+		Fields:      updatedFields(r),
 	}))
 }
 
@@ -71,7 +78,13 @@ func (s apiKeyService) listScopes(ctx context.Context, call *core.Call, r *iamv1
 
 func protoAPIKey(k *core.APIKey) *iamv1.ApiKey {
 	return &iamv1.ApiKey{
-		Id: k.ID, ServiceAccountId: k.AccountID, CreatedAt: protoTime(k.CreatedAt), Description: k.Description,
-		LastUsedAt: protoTime(k.LastUsedAt), Scopes: k.Scopes, ExpiresAt: protoTime(k.ExpiresAt), MaskedSecret: k.Masked,
+		Id:               k.ID,
+		ServiceAccountId: k.AccountID,
+		CreatedAt:        protoTime(k.CreatedAt),
+		Description:      k.Description,
+		LastUsedAt:       protoTime(k.LastUsedAt),
+		Scopes:           k.Scopes,
+		ExpiresAt:        protoTime(k.ExpiresAt),
+		MaskedSecret:     k.Masked,
 	}
 }

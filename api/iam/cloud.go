@@ -50,7 +50,9 @@ func (s cloudService) create(ctx context.Context, call *core.Call, r *resv1.Crea
 
 func (s cloudService) update(ctx context.Context, call *core.Call, r *resv1.UpdateCloudRequest) (*operation.Operation, error) {
 	return operationOf(s.iam.UpdateCloud(ctx, call, core.AboutUpdate{
-		ID: r.GetCloudId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
+		ID:     r.GetCloudId(),
+		About:  core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
+		Fields: updatedFields(r),
 	}))
 }
 
@@ -65,7 +67,11 @@ func (s cloudService) listOperations(ctx context.Context, call *core.Call, r *re
 
 func protoCloud(c *core.Cloud) *resv1.Cloud {
 	return &resv1.Cloud{
-		Id: c.ID, CreatedAt: protoTime(c.CreatedAt), Name: c.Name, Description: c.Description,
-		OrganizationId: c.OrganizationID, Labels: c.Labels,
+		Id:             c.ID,
+		CreatedAt:      protoTime(c.CreatedAt),
+		Name:           c.Name,
+		Description:    c.Description,
+		OrganizationId: c.OrganizationID,
+		Labels:         c.Labels,
 	}
 }

@@ -24,8 +24,14 @@ func (ic *interceptor) endpoints(public string) Mounted {
 		withoutAuth(quickRPC("Get", func(ctx context.Context, _ *core.Call, r *endpoint.GetApiEndpointRequest) (*endpoint.ApiEndpoint, error) {
 			id := r.GetApiEndpointId()
 			if !slices.Contains(ids, id) {
-				return nil, &authz.Error{Reason: apierr.ResourceNotFound, Detail: apierr.ResourceType("endpoint"), Field: "api_endpoint_id", Value: id,
-					Message: "this server has no service with this ID", Fix: "list the endpoints to see the supported services"}
+				return nil, &authz.Error{
+					Reason:  apierr.ResourceNotFound,
+					Detail:  apierr.ResourceType("endpoint"),
+					Field:   "api_endpoint_id",
+					Value:   id,
+					Message: "this server has no service with this ID",
+					Fix:     "list the endpoints to see the supported services",
+				}
 			}
 			address, err := endpointAddress(ctx, public)
 			return &endpoint.ApiEndpoint{Id: id, Address: address}, err

@@ -44,6 +44,10 @@ func (s federatedCredentialService) delete(ctx context.Context, call *core.Call,
 
 func protoFederatedCredential(k *core.FederatedCredential) *workloadv1.FederatedCredential {
 	return &workloadv1.FederatedCredential{
-		Id: k.ID, ServiceAccountId: k.AccountID, FederationId: k.FederationID, ExternalSubjectId: k.Workload, CreatedAt: protoTime(k.CreatedAt),
+		Id:                k.ID,
+		ServiceAccountId:  k.AccountID,
+		FederationId:      k.FederationID,
+		ExternalSubjectId: k.Workload,
+		CreatedAt:         protoTime(k.CreatedAt),
 	}
 }

@@ -64,10 +64,15 @@ type federationFields interface {
 func coreFederation(r federationFields) core.Federation {
 	return core.Federation{
 		About:       core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
-		CreateUsers: r.GetAutoCreateAccountOnLogin(), IgnoreCase: r.GetCaseInsensitiveNameIds(),
+		CreateUsers: r.GetAutoCreateAccountOnLogin(),
+		IgnoreCase:  r.GetCaseInsensitiveNameIds(),
 		SAML: core.SAMLSettings{
-			Issuer: r.GetIssuer(), URL: r.GetSsoUrl(), Binding: int32(r.GetSsoBinding()), CookieMaxAge: int64(r.GetCookieMaxAge().AsDuration()),
-			EncryptedAssertions: r.GetSecuritySettings().GetEncryptedAssertions(), ForceAuthentication: r.GetSecuritySettings().GetForceAuthn(),
+			Issuer:              r.GetIssuer(),
+			URL:                 r.GetSsoUrl(),
+			Binding:             int32(r.GetSsoBinding()),
+			CookieMaxAge:        int64(r.GetCookieMaxAge().AsDuration()),
+			EncryptedAssertions: r.GetSecuritySettings().GetEncryptedAssertions(),
+			ForceAuthentication: r.GetSecuritySettings().GetForceAuthn(),
 		},
 	}
 }
@@ -133,10 +138,18 @@ func (s federationService) reactivateUsers(
 
 func protoFederation(f *core.Federation) *samlv1.Federation {
 	out := &samlv1.Federation{
-		Id: f.ID, OrganizationId: f.OrganizationID, CreatedAt: protoTime(f.CreatedAt), Name: f.Name, Description: f.Description, Labels: f.Labels,
-		AutoCreateAccountOnLogin: f.CreateUsers, CaseInsensitiveNameIds: f.IgnoreCase,
-		Issuer: f.SAML.Issuer, SsoUrl: f.SAML.URL, SsoBinding: samlv1.BindingType(f.SAML.Binding),
-		SecuritySettings: &samlv1.FederationSecuritySettings{EncryptedAssertions: f.SAML.EncryptedAssertions, ForceAuthn: f.SAML.ForceAuthentication},
+		Id:                       f.ID,
+		OrganizationId:           f.OrganizationID,
+		CreatedAt:                protoTime(f.CreatedAt),
+		Name:                     f.Name,
+		Description:              f.Description,
+		Labels:                   f.Labels,
+		AutoCreateAccountOnLogin: f.CreateUsers,
+		CaseInsensitiveNameIds:   f.IgnoreCase,
+		Issuer:                   f.SAML.Issuer,
+		SsoUrl:                   f.SAML.URL,
+		SsoBinding:               samlv1.BindingType(f.SAML.Binding),
+		SecuritySettings:         &samlv1.FederationSecuritySettings{EncryptedAssertions: f.SAML.EncryptedAssertions, ForceAuthn: f.SAML.ForceAuthentication},
 	}
 	if f.SAML.CookieMaxAge != 0 {
 		out.CookieMaxAge = durationpb.New(time.Duration(f.SAML.CookieMaxAge))

@@ -57,7 +57,10 @@ func groupFilter(text string) (core.GroupFilter, error) {
 			return slices.Contains(values, value) || (m[2] != "" && strings.Contains(value, values[0]))
 		})
 	}
-	return core.GroupFilter{Text: text, Matches: func(g *core.Group) bool {
-		return !slices.ContainsFunc(conditions, func(holds func(*core.Group) bool) bool { return !holds(g) })
-	}}, nil
+	return core.GroupFilter{
+		Text: text,
+		Matches: func(g *core.Group) bool {
+			return !slices.ContainsFunc(conditions, func(holds func(*core.Group) bool) bool { return !holds(g) })
+		},
+	}, nil
 }

@@ -43,7 +43,9 @@ func (s folderService) create(ctx context.Context, call *core.Call, r *resv1.Cre
 
 func (s folderService) update(ctx context.Context, call *core.Call, r *resv1.UpdateFolderRequest) (*operation.Operation, error) {
 	return operationOf(s.iam.UpdateFolder(ctx, call, core.AboutUpdate{
-		ID: r.GetFolderId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
+		ID:     r.GetFolderId(),
+		About:  core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
+		Fields: updatedFields(r),
 	}))
 }
 
@@ -65,7 +67,12 @@ func protoFolder(f *core.Folder) *resv1.Folder {
 		state = resv1.Folder_DELETING
 	}
 	return &resv1.Folder{
-		Id: f.ID, CloudId: f.CloudID, CreatedAt: protoTime(f.CreatedAt), Name: f.Name, Description: f.Description,
-		Labels: f.Labels, Status: state,
+		Id:          f.ID,
+		CloudId:     f.CloudID,
+		CreatedAt:   protoTime(f.CreatedAt),
+		Name:        f.Name,
+		Description: f.Description,
+		Labels:      f.Labels,
+		Status:      state,
 	}
 }

@@ -49,7 +49,9 @@ func (s groupService) create(ctx context.Context, call *core.Call, r *orgv1.Crea
 
 func (s groupService) update(ctx context.Context, call *core.Call, r *orgv1.UpdateGroupRequest) (*operation.Operation, error) {
 	return operationOf(s.iam.UpdateGroup(ctx, call, core.AboutUpdate{
-		ID: r.GetGroupId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()}, Fields: updatedFields(r),
+		ID:     r.GetGroupId(),
+		About:  core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
+		Fields: updatedFields(r),
 	}))
 }
 
@@ -78,9 +80,12 @@ func (s groupService) listEffective(ctx context.Context, call *core.Call, r *org
 		return nil, err
 	}
 	found, next, err := s.iam.SubjectGroups(ctx, call, r.GetSubjectId(), r.GetOrganizationId(), filter, pageIn(r))
-	return &orgv1.ListEffectiveResponse{NextPageToken: next, GroupMembershipInfo: mapSlice(found, func(g *core.Group) *orgv1.GroupMembershipInfo {
-		return &orgv1.GroupMembershipInfo{GroupId: g.ID, GroupName: g.Name}
-	})}, err
+	return &orgv1.ListEffectiveResponse{
+		NextPageToken: next,
+		GroupMembershipInfo: mapSlice(found, func(g *core.Group) *orgv1.GroupMembershipInfo {
+			return &orgv1.GroupMembershipInfo{GroupId: g.ID, GroupName: g.Name}
+		}),
+	}, err
 }
 
 // updateMembers adds members to a group and removes members from it. The request has only their IDs,
@@ -118,6 +123,11 @@ func (s groupService) memberOf(ctx context.Context, call *core.Call, id string) 
 
 func protoGroup(g *core.Group) *orgv1.Group {
 	return &orgv1.Group{
-		Id: g.ID, OrganizationId: g.OrganizationID, CreatedAt: protoTime(g.CreatedAt), Name: g.Name, Description: g.Description, Labels: g.Labels,
+		Id:             g.ID,
+		OrganizationId: g.OrganizationID,
+		CreatedAt:      protoTime(g.CreatedAt),
+		Name:           g.Name,
+		Description:    g.Description,
+		Labels:         g.Labels,
 	}
 }

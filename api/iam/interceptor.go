@@ -73,7 +73,11 @@ func writeRPC[Q any, R message[Q], A proto.Message](name string, do func(context
 func rpc[Q any, R message[Q], A proto.Message](kind guard.Kind, name string, do func(context.Context, *core.Call, R) (A, error)) method {
 	request := R(new(Q)).ProtoReflect().Descriptor()
 	return method{
-		name: name, kind: kind, auth: guard.AuthByAdapter, rules: rulesOf(request), hasSecrets: hasSecrets(request),
+		name:       name,
+		kind:       kind,
+		auth:       guard.AuthByAdapter,
+		rules:      rulesOf(request),
+		hasSecrets: hasSecrets(request),
 		newRequest: func() proto.Message { return R(new(Q)) },
 		handle: func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error) {
 			return do(ctx, call, r.(R))

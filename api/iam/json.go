@@ -19,9 +19,12 @@ func JSON(service Mounted) guard.Transcoding {
 		auth = guard.AuthByAdapter
 	}
 	return guard.Transcoding{
-		Services: []string{name}, Patterns: map[string]guard.Auth{"/" + name + "/": auth},
-		NoQuery: true, Subject: service.Subject, MaxRequestBytes: service.MaxRequestBytes,
-		Prepare: prepareJSON,
+		Services:        []string{name},
+		Patterns:        map[string]guard.Auth{"/" + name + "/": auth},
+		NoQuery:         true,
+		Subject:         service.Subject,
+		MaxRequestBytes: service.MaxRequestBytes,
+		Prepare:         prepareJSON,
 		Reject: func(w http.ResponseWriter, r *http.Request, e *authz.Error) {
 			prepareJSON(r)
 			guard.WriteConnectError(w, r, service.Status(e))

@@ -62,7 +62,12 @@ func protoKey(k *core.Key) *iamv1.Key {
 		algorithm = iamv1.Key_RSA_4096
 	}
 	return &iamv1.Key{
-		Id: k.ID, Subject: &iamv1.Key_ServiceAccountId{ServiceAccountId: k.AccountID}, CreatedAt: protoTime(k.CreatedAt),
-		Description: k.Description, KeyAlgorithm: algorithm, PublicKey: k.PublicPEM, LastUsedAt: protoTime(k.LastUsedAt),
+		Id:           k.ID,
+		Subject:      &iamv1.Key_ServiceAccountId{ServiceAccountId: k.AccountID},
+		CreatedAt:    protoTime(k.CreatedAt),
+		Description:  k.Description,
+		KeyAlgorithm: algorithm,
+		PublicKey:    k.PublicPEM,
+		LastUsedAt:   protoTime(k.LastUsedAt),
 	}
 }

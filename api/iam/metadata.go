@@ -34,7 +34,9 @@ type incoming struct {
 func readMetadata(ctx context.Context) incoming {
 	md, _ := metadata.FromIncomingContext(ctx)
 	in := incoming{call: core.Call{
-		RequestID: guard.CorrelationID(ctx), UserAgent: firstValue(md, "user-agent"), Address: guard.CallerOf(ctx).Address,
+		RequestID:   guard.CorrelationID(ctx),
+		UserAgent:   firstValue(md, "user-agent"),
+		Address:     guard.CallerOf(ctx).Address,
 		Idempotency: firstValue(md, idempotencyHeader),
 	}}
 	if key := in.call.Idempotency; key != "" && !guard.IsPrintableID(key) {
@@ -63,8 +65,12 @@ func bearer(values []string) (string, error) {
 	}
 	const scheme = "Bearer "
 	if len(values) > 1 || len(values[0]) <= len(scheme) || !strings.EqualFold(values[0][:len(scheme)], scheme) {
-		return "", &authz.Error{Reason: apierr.MissingIAMToken, Detail: apierr.Case("malformed_header"),
-			Message: "the authorization header does not contain exactly one bearer token", Fix: `send "authorization: Bearer TOKEN" with an IAM token`}
+		return "", &authz.Error{
+			Reason:  apierr.MissingIAMToken,
+			Detail:  apierr.Case("malformed_header"),
+			Message: "the authorization header does not contain exactly one bearer token",
+			Fix:     `send "authorization: Bearer TOKEN" with an IAM token`,
+		}
 	}
 	return values[0][len(scheme):], nil
 }

@@ -69,8 +69,11 @@ func TokenHandler(c Config) guard.Handler {
 	ic := newInterceptor(c)
 	ic.rejections = &authz.Privileges{Rate: authz.NewRateLimit(maxLoggedRejections)}
 	return guard.Handler{
-		Pattern: "POST /oauth/token", Handler: http.HandlerFunc(ic.serveToken), Body: guard.BodyOther, Reject: rejectToken,
-		Rule: guard.Rule{Kind: guard.KindWrite, Auth: guard.AuthLogin, MaxRequestBytes: maxTokenRequest},
+		Pattern: "POST /oauth/token",
+		Handler: http.HandlerFunc(ic.serveToken),
+		Body:    guard.BodyOther,
+		Reject:  rejectToken,
+		Rule:    guard.Rule{Kind: guard.KindWrite, Auth: guard.AuthLogin, MaxRequestBytes: maxTokenRequest},
 	}
 }
 

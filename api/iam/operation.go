@@ -40,8 +40,13 @@ func operationOf(op *core.Operation, err error) (*operation.Operation, error) {
 func protoOperation(op *core.Operation) (*operation.Operation, error) {
 	result := outcomeOf(op)
 	out := &operation.Operation{
-		Id: op.ID, Description: op.Description, CreatedAt: protoTime(op.CreatedAt), CreatedBy: op.CreatedBy,
-		ModifiedAt: protoTime(op.ModifiedAt), Done: op.Done, Metadata: result.metadata,
+		Id:          op.ID,
+		Description: op.Description,
+		CreatedAt:   protoTime(op.CreatedAt),
+		CreatedBy:   op.CreatedBy,
+		ModifiedAt:  protoTime(op.ModifiedAt),
+		Done:        op.Done,
+		Metadata:    result.metadata,
 	}
 	// Yandex Cloud's Operation message has no field for the impersonator, so add the impersonator to the
 	// description.

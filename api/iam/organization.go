@@ -38,8 +38,10 @@ func (s organizationService) list(ctx context.Context, call *core.Call, r *orgv1
 
 func (s organizationService) update(ctx context.Context, call *core.Call, r *orgv1.UpdateOrganizationRequest) (*operation.Operation, error) {
 	return operationOf(s.iam.UpdateOrganization(ctx, call, core.OrganizationUpdate{
-		ID: r.GetOrganizationId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
-		Title: r.GetTitle(), Fields: updatedFields(r),
+		ID:     r.GetOrganizationId(),
+		About:  core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
+		Title:  r.GetTitle(),
+		Fields: updatedFields(r),
 	}))
 }
 
@@ -52,6 +54,11 @@ func (s organizationService) listOperations(
 
 func protoOrganization(o *core.Organization) *orgv1.Organization {
 	return &orgv1.Organization{
-		Id: o.ID, CreatedAt: protoTime(o.CreatedAt), Name: o.Name, Description: o.Description, Title: o.Title, Labels: o.Labels,
+		Id:          o.ID,
+		CreatedAt:   protoTime(o.CreatedAt),
+		Name:        o.Name,
+		Description: o.Description,
+		Title:       o.Title,
+		Labels:      o.Labels,
 	}
 }

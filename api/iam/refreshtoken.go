@@ -33,14 +33,23 @@ func (s refreshTokenService) revoke(ctx context.Context, call *core.Call, r *iam
 		return nil, invalid("filter", "the refresh token is missing", "set its ID, the token itself or a field of the filter")
 	}
 	return operationOf(s.iam.RevokeLogins(ctx, call, core.LoginFilter{
-		ID: r.GetRefreshTokenId(), RefreshToken: r.GetRefreshToken(),
-		UserID: f.GetSubjectId(), ClientID: f.GetClientId(), UserAgent: f.GetClientInstanceInfo(),
+		ID:           r.GetRefreshTokenId(),
+		RefreshToken: r.GetRefreshToken(),
+		UserID:       f.GetSubjectId(),
+		ClientID:     f.GetClientId(),
+		UserAgent:    f.GetClientInstanceInfo(),
 	}))
 }
 
 func protoRefreshToken(l *core.Login) *iamv1.RefreshToken {
 	return &iamv1.RefreshToken{
-		Id: l.ID, SubjectId: l.UserID, ClientId: l.ClientID, ClientInstanceInfo: l.UserAgent,
-		CreatedAt: protoTime(l.CreatedAt), ExpiresAt: protoTime(l.ExpiresAt), LastUsedAt: protoTime(l.LastUsedAt), ProtectionLevel: iamv1.RefreshToken_NO_PROTECTION,
+		Id:                 l.ID,
+		SubjectId:          l.UserID,
+		ClientId:           l.ClientID,
+		ClientInstanceInfo: l.UserAgent,
+		CreatedAt:          protoTime(l.CreatedAt),
+		ExpiresAt:          protoTime(l.ExpiresAt),
+		LastUsedAt:         protoTime(l.LastUsedAt),
+		ProtectionLevel:    iamv1.RefreshToken_NO_PROTECTION,
 	}
 }

@@ -21,8 +21,11 @@ var restPaths = []string{
 func REST(c Config, vendor []Mounted) guard.Transcoding {
 	ic := newInterceptor(c)
 	t := guard.Transcoding{
-		Patterns: map[string]guard.Auth{"/iam/v1/tokens": guard.AuthLogin, "/iam/v1/tokens:revoke": guard.AuthLogin},
-		Prepare:  prepareREST, Reject: ic.reject, Subject: ic.subject, MaxRequestBytes: maxRequest,
+		Patterns:        map[string]guard.Auth{"/iam/v1/tokens": guard.AuthLogin, "/iam/v1/tokens:revoke": guard.AuthLogin},
+		Prepare:         prepareREST,
+		Reject:          ic.reject,
+		Subject:         ic.subject,
+		MaxRequestBytes: maxRequest,
 	}
 	for _, path := range restPaths {
 		t.Patterns[path] = guard.AuthByAdapter

@@ -33,16 +33,23 @@ func (s workloadFederationService) list(ctx context.Context, call *core.Call, r 
 
 func (s workloadFederationService) create(ctx context.Context, call *core.Call, r *oidcv1.CreateFederationRequest) (*operation.Operation, error) {
 	return operationOf(s.iam.CreateWorkloadFederation(ctx, call, core.WorkloadFederation{
-		FolderID: r.GetFolderId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
-		Issuer: r.GetIssuer(), KeySetURL: r.GetJwksUrl(), Audiences: r.GetAudiences(), Disabled: r.GetDisabled(),
+		FolderID:  r.GetFolderId(),
+		About:     core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
+		Issuer:    r.GetIssuer(),
+		KeySetURL: r.GetJwksUrl(),
+		Audiences: r.GetAudiences(),
+		Disabled:  r.GetDisabled(),
 	}))
 }
 
 func (s workloadFederationService) update(ctx context.Context, call *core.Call, r *oidcv1.UpdateFederationRequest) (*operation.Operation, error) {
 	return operationOf(s.iam.UpdateWorkloadFederation(ctx, call, core.WorkloadFederationUpdate{
 		WorkloadFederation: core.WorkloadFederation{
-			ID: r.GetFederationId(), About: core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
-			KeySetURL: r.GetJwksUrl(), Audiences: r.GetAudiences(), Disabled: r.GetDisabled(),
+			ID:        r.GetFederationId(),
+			About:     core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
+			KeySetURL: r.GetJwksUrl(),
+			Audiences: r.GetAudiences(),
+			Disabled:  r.GetDisabled(),
 		},
 		Fields: updatedFields(r),
 	}))
@@ -54,7 +61,15 @@ func (s workloadFederationService) delete(ctx context.Context, call *core.Call, 
 
 func protoWorkloadFederation(f *core.WorkloadFederation) *oidcv1.Federation {
 	return &oidcv1.Federation{
-		Id: f.ID, FolderId: f.FolderID, CreatedAt: protoTime(f.CreatedAt), Name: f.Name, Description: f.Description, Labels: f.Labels,
-		Enabled: !f.Disabled, Audiences: f.Audiences, Issuer: f.Issuer, JwksUrl: f.KeySetURL,
+		Id:          f.ID,
+		FolderId:    f.FolderID,
+		CreatedAt:   protoTime(f.CreatedAt),
+		Name:        f.Name,
+		Description: f.Description,
+		Labels:      f.Labels,
+		Enabled:     !f.Disabled,
+		Audiences:   f.Audiences,
+		Issuer:      f.Issuer,
+		JwksUrl:     f.KeySetURL,
 	}
 }

@@ -160,11 +160,25 @@ var auditKinds = map[audit.Kind]pembav1.AuditRecord_Kind{
 
 func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 	out := &pembav1.AuditRecord{
-		Id: r.ID, Kind: auditKinds[r.Kind], EventTime: timestamppb.New(r.Time), Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, CallerAddress: r.Address,
-		RequestId: r.RequestID, DeletedTuples: protoTuples(r.Deleted), WrittenTuples: protoTuples(r.Written),
-		RecordKeys: r.Records, Schema: r.Schema, IamEvent: r.Event,
-		GapStartRevision: r.After, StartToken: r.TokenBefore, EndToken: r.TokenAfter, Checks: protoChecks(r.Checks),
-		MetadataJson: r.Metadata, CorrelationId: r.CorrelationID,
+		Id:               r.ID,
+		Kind:             auditKinds[r.Kind],
+		EventTime:        timestamppb.New(r.Time),
+		Revision:         r.Revision,
+		Tenant:           r.Tenant,
+		Caller:           r.Caller,
+		CallerAddress:    r.Address,
+		RequestId:        r.RequestID,
+		DeletedTuples:    protoTuples(r.Deleted),
+		WrittenTuples:    protoTuples(r.Written),
+		RecordKeys:       r.Records,
+		Schema:           r.Schema,
+		IamEvent:         r.Event,
+		GapStartRevision: r.After,
+		StartToken:       r.TokenBefore,
+		EndToken:         r.TokenAfter,
+		Checks:           protoChecks(r.Checks),
+		MetadataJson:     r.Metadata,
+		CorrelationId:    r.CorrelationID,
 	}
 	if r.Kind == audit.Write {
 		out.MetadataComplete = !r.IsMetadataCut

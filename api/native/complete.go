@@ -41,7 +41,10 @@ func (s *consoleServer) CompleteId(ctx context.Context, r *internalpb.CompleteId
 		return nil, err
 	}
 	c, err := tenant.CompleteID(ctx, authz.CompleteRequest{
-		Type: r.GetType(), Query: r.GetQuery(), Limit: limit, Consistency: consistency,
+		Type:        r.GetType(),
+		Query:       r.GetQuery(),
+		Limit:       limit,
+		Consistency: consistency,
 	})
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)

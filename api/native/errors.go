@@ -54,8 +54,11 @@ func truncate(s string) string { return guard.Truncate(s, guard.MaxQuoted) }
 // do.
 func invalid(field, value, fix string) error {
 	return &authz.Error{
-		Reason: apierr.InvalidField, Field: field, Value: value,
-		Message: fmt.Sprintf("%s %q is not valid", field, truncate(value)), Fix: fix,
+		Reason:  apierr.InvalidField,
+		Field:   field,
+		Value:   value,
+		Message: fmt.Sprintf("%s %q is not valid", field, truncate(value)),
+		Fix:     fix,
 	}
 }
 
@@ -68,16 +71,26 @@ func missing(field, fix string) error {
 // tooMany returns the error for a repeated field that has too many elements.
 func tooMany(field string, n, limit int) error {
 	return &authz.Error{
-		Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount, Limit: int64(limit), Field: field, Value: fmt.Sprint(n),
-		Message: fmt.Sprintf("%s has %d elements", field, n), Fix: fmt.Sprintf("send at most %d at a time", limit),
+		Reason:  apierr.RequestTooLarge,
+		Detail:  apierr.LimitItemCount,
+		Limit:   int64(limit),
+		Field:   field,
+		Value:   fmt.Sprint(n),
+		Message: fmt.Sprintf("%s has %d elements", field, n),
+		Fix:     fmt.Sprintf("send at most %d at a time", limit),
 	}
 }
 
 // tooLong returns the error for a string field that has too many bytes.
 func tooLong(field string, n, limit int) error {
 	return &authz.Error{
-		Reason: apierr.RequestTooLarge, Detail: apierr.LimitByteCount, Limit: int64(limit), Field: field, Value: fmt.Sprint(n),
-		Message: fmt.Sprintf("%s has %d bytes", field, n), Fix: fmt.Sprintf("the limit is %d bytes", limit),
+		Reason:  apierr.RequestTooLarge,
+		Detail:  apierr.LimitByteCount,
+		Limit:   int64(limit),
+		Field:   field,
+		Value:   fmt.Sprint(n),
+		Message: fmt.Sprintf("%s has %d bytes", field, n),
+		Fix:     fmt.Sprintf("the limit is %d bytes", limit),
 	}
 }
 

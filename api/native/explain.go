@@ -38,9 +38,11 @@ func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest)
 			return err
 		}
 		reply = &pembav1.ExpandResponse{
-			Tree: protoTree(e.Tree), Text: text.String(),
+			Tree:             protoTree(e.Tree),
+			Text:             text.String(),
 			Cost:             &pembav1.Cost{Steps: clampInt32(e.Cost.Steps), Reads: clampInt32(e.Cost.Reads)},
-			ConsistencyToken: e.Token, DecisionTime: timestamppb.New(time.Unix(0, e.Time)),
+			ConsistencyToken: e.Token,
+			DecisionTime:     timestamppb.New(time.Unix(0, e.Time)),
 		}
 		return nil
 	})
@@ -60,8 +62,10 @@ func expandRequestOf(ctx context.Context, r *pembav1.ExpandRequest) (request aut
 		return request, tooMany("max_nodes", int(r.GetMaxNodes()), authz.MaxExpandNodes)
 	}
 	request = authz.ExpandRequest{
-		Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
-		Depth: int(r.GetDepth()), MaxNodes: int(r.GetMaxNodes()),
+		Object:     objectOf(r.GetObject()),
+		Permission: r.GetPermission(),
+		Depth:      int(r.GetDepth()),
+		MaxNodes:   int(r.GetMaxNodes()),
 	}
 	request.Context, request.Contextual, request.Consistency, err = inputsOf(ctx, r)
 	return request, err
@@ -71,8 +75,12 @@ func expandRequestOf(ctx context.Context, r *pembav1.ExpandRequest) (request aut
 // have the same numbers in package authz and in the .proto files.
 func protoTree(t *authz.Tree) *pembav1.ExpandNode {
 	n := &pembav1.ExpandNode{
-		Kind: pembav1.ExpandNode_Kind(t.Kind), Relation: t.Relation, Text: t.Text,
-		CaveatState: pembav1.ExpandNode_CaveatState(t.Caveat), MissingContext: t.Missing, ErrorMessage: t.Err,
+		Kind:           pembav1.ExpandNode_Kind(t.Kind),
+		Relation:       t.Relation,
+		Text:           t.Text,
+		CaveatState:    pembav1.ExpandNode_CaveatState(t.Caveat),
+		MissingContext: t.Missing,
+		ErrorMessage:   t.Err,
 	}
 	if t.Object.Type != "" {
 		n.Object = tuplepb.Object(t.Object)
@@ -103,8 +111,11 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 		return nil, withFieldPrefix("check", err)
 	}
 	e, err := tenant.Explain(ctx, authz.ExplainRequest{
-		CheckRequest: request, IncludeRemedies: r.GetIncludeRemedies(), IncludeSufficientTuples: r.GetIncludeSufficientTuples(),
-		IncludeOrigins: r.GetIncludeOrigins(), Time: decisionTime,
+		CheckRequest:            request,
+		IncludeRemedies:         r.GetIncludeRemedies(),
+		IncludeSufficientTuples: r.GetIncludeSufficientTuples(),
+		IncludeOrigins:          r.GetIncludeOrigins(),
+		Time:                    decisionTime,
 	})
 	if err != nil {
 		err = withFieldPrefix("check", withConsistencyField(err, request.Consistency))
@@ -169,8 +180,15 @@ func decisionTimeOf(t *timestamppb.Timestamp, c authz.Consistency) (int64, error
 // kinds and outcomes have the same numbers in package authz and in the .proto files.
 func protoStep(t *authz.Step) *pembav1.ExplainStep {
 	n := &pembav1.ExplainStep{
-		Kind: pembav1.ExplainStep_Kind(t.Kind), Outcome: pembav1.ExplainStep_Outcome(t.Outcome), Relation: t.Relation, Text: t.Text,
-		Expired: t.Expired, Contextual: t.Contextual, MissingContext: t.Missing, ErrorMessage: t.Err, Message: t.Note,
+		Kind:           pembav1.ExplainStep_Kind(t.Kind),
+		Outcome:        pembav1.ExplainStep_Outcome(t.Outcome),
+		Relation:       t.Relation,
+		Text:           t.Text,
+		Expired:        t.Expired,
+		Contextual:     t.Contextual,
+		MissingContext: t.Missing,
+		ErrorMessage:   t.Err,
+		Message:        t.Note,
 	}
 	if t.Object.Type != "" {
 		n.Object = tuplepb.Object(t.Object)
@@ -188,8 +206,12 @@ func protoCaveatEvaluation(c *authz.CaveatUse) *pembav1.ExplainStep_CaveatEvalua
 		return nil
 	}
 	return &pembav1.ExplainStep_CaveatEvaluation{
-		Name: c.Name, Expression: c.Expression, ContextJson: c.Context,
-		Outcome: pembav1.ExplainStep_Outcome(c.Outcome), MissingContext: c.Missing, ErrorMessage: c.Err,
+		Name:           c.Name,
+		Expression:     c.Expression,
+		ContextJson:    c.Context,
+		Outcome:        pembav1.ExplainStep_Outcome(c.Outcome),
+		MissingContext: c.Missing,
+		ErrorMessage:   c.Err,
 	}
 }
 
@@ -205,8 +227,11 @@ func protoSummary(e *authz.ExplainResult) *pembav1.ExplainSummary {
 			missing = append(missing, needed)
 		}
 		p.Access = append(p.Access, &pembav1.ExplainSummary_Access{
-			GrantedBy: protoPaths(e, a.Paths), ExcludedBy: protoPaths(e, a.Excluded), MissingTuples: missing, Complete: !a.Truncated,
-			Conditional: a.IsConditional,
+			GrantedBy:     protoPaths(e, a.Paths),
+			ExcludedBy:    protoPaths(e, a.Excluded),
+			MissingTuples: missing,
+			Complete:      !a.Truncated,
+			Conditional:   a.IsConditional,
 		})
 	}
 	p.UnknownObjects = protoUnknown(e.Why.Unknown)
@@ -229,7 +254,11 @@ func protoPaths(e *authz.ExplainResult, paths []authz.Path) []*pembav1.ExplainSu
 			t := &pembav1.ExplainSummary_PathTuple{Tuple: tuplepb.Tuple(*s.Tuple), Expired: s.Expired, Contextual: s.Contextual, Caveat: protoCaveatEvaluation(s.Caveat)}
 			if r := e.Origins[s.Tuple.Key()]; r != nil && !s.Contextual {
 				t.Origin = &pembav1.ExplainSummary_TupleOrigin{
-					WriteTime: timestamppb.New(r.Time), Author: r.Caller, Revision: r.Revision, ChangeReason: r.Reason, Checks: protoChecks(r.Checks),
+					WriteTime:    timestamppb.New(r.Time),
+					Author:       r.Caller,
+					Revision:     r.Revision,
+					ChangeReason: r.Reason,
+					Checks:       protoChecks(r.Checks),
 				}
 			}
 			out[i].Tuples = append(out[i].Tuples, t)
@@ -240,8 +269,11 @@ func protoPaths(e *authz.ExplainResult, paths []authz.Path) []*pembav1.ExplainSu
 
 func protoRemedy(m *authz.Remedy) *pembav1.Remedy {
 	p := &pembav1.Remedy{
-		Impacts: protoImpact(&m.Impact), Complete: m.Impact.IsComplete(), Text: m.Text(),
-		OtherSubjectCount: clampInt32(m.OtherSubjects), OtherObjectCount: clampInt32(m.OtherObjects),
+		Impacts:           protoImpact(&m.Impact),
+		Complete:          m.Impact.IsComplete(),
+		Text:              m.Text(),
+		OtherSubjectCount: clampInt32(m.OtherSubjects),
+		OtherObjectCount:  clampInt32(m.OtherObjects),
 	}
 	for _, t := range m.Changes {
 		if authz.IsDeletion(t) {

@@ -67,9 +67,10 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 	}
 	for _, k := range p.Kept {
 		kept := &pembav1.KeptAccess{
-			Object: tuplepb.Object(k.Object), Permission: k.Permission,
-			Subject: tuplepb.Subject(k.Subject),
-			Text:    k.String(),
+			Object:     tuplepb.Object(k.Object),
+			Permission: k.Permission,
+			Subject:    tuplepb.Subject(k.Subject),
+			Text:       k.String(),
 		}
 		reply.KeptAccess = append(reply.KeptAccess, kept)
 		reply.Text += kept.Text + "\n"
@@ -82,10 +83,17 @@ func protoImpact(r *authz.Impact) []*pembav1.PermissionImpact {
 	for i, p := range r.Permissions {
 		single := authz.Impact{Permissions: r.Permissions[i : i+1]}
 		out = append(out, &pembav1.PermissionImpact{
-			Type: p.Type, Permission: p.Name, Complete: p.IsComplete, Text: single.Summary(), SubjectCount: clampInt32(p.Subjects()),
-			GainedCount: int64(p.Gained.Count), GainedSamples: protoAccessChanges(p.Gained.Sample),
-			LostCount: int64(p.Lost.Count), LostSamples: protoAccessChanges(p.Lost.Sample),
-			UncertainCount: int64(p.Uncertain.Count), UncertainSamples: protoAccessChanges(p.Uncertain.Sample),
+			Type:             p.Type,
+			Permission:       p.Name,
+			Complete:         p.IsComplete,
+			Text:             single.Summary(),
+			SubjectCount:     clampInt32(p.Subjects()),
+			GainedCount:      int64(p.Gained.Count),
+			GainedSamples:    protoAccessChanges(p.Gained.Sample),
+			LostCount:        int64(p.Lost.Count),
+			LostSamples:      protoAccessChanges(p.Lost.Sample),
+			UncertainCount:   int64(p.Uncertain.Count),
+			UncertainSamples: protoAccessChanges(p.Uncertain.Sample),
 		})
 	}
 	return out
@@ -97,7 +105,8 @@ func protoAccessChanges(all []authz.AccessChange) []*pembav1.AccessChange {
 		out[i] = &pembav1.AccessChange{
 			Object:  tuplepb.Object(a.Object),
 			Subject: tuplepb.Subject(a.Subject),
-			Before:  decisionOfOutcome(a.Before), After: decisionOfOutcome(a.After),
+			Before:  decisionOfOutcome(a.Before),
+			After:   decisionOfOutcome(a.After),
 		}
 	}
 	return out

@@ -27,7 +27,10 @@ func (s *tupleServer) Import(stream importStream) error {
 		return err
 	}
 	run, err := s.service.Import(ctx, guard.CallerOf(ctx), start.GetTenant(), authz.ImportRequest{
-		ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring(), AllowOlderModels: start.GetAllowOlderModels(),
+		ID:               start.GetImportId(),
+		Resume:           start.GetResume(),
+		Restoring:        start.GetRestoring(),
+		AllowOlderModels: start.GetAllowOlderModels(),
 	})
 	if err != nil {
 		return withFieldPrefix("start", err)

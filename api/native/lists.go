@@ -26,9 +26,15 @@ func (s *permissionServer) ListObjects(r *pembav1.ListObjectsRequest, stream grp
 	now := timestamppb.New(time.Unix(0, list.Time))
 	return sendList(stream.Context(), list, r, s.fillObject, func(results []*pembav1.ListedObject, n authz.ListCount) error {
 		return stream.Send(&pembav1.ListObjectsResponse{
-			Objects: results, Cursor: list.Cursor(), ConsistencyToken: list.Token, DecisionTime: now,
-			Count: n.Results, ConditionalCount: n.Conditional, ErrorCount: n.Errors,
-			OmittedCount: list.Omitted.Count, MissingContext: list.Omitted.Missing,
+			Objects:          results,
+			Cursor:           list.Cursor(),
+			ConsistencyToken: list.Token,
+			DecisionTime:     now,
+			Count:            n.Results,
+			ConditionalCount: n.Conditional,
+			ErrorCount:       n.Errors,
+			OmittedCount:     list.Omitted.Count,
+			MissingContext:   list.Omitted.Missing,
 		})
 	})
 }
@@ -52,8 +58,12 @@ func listObjectsOf(ctx context.Context, r *pembav1.ListObjectsRequest) (request 
 		return request, err
 	}
 	request = authz.ListObjectsRequest{
-		Type: r.GetType(), Permission: r.GetPermission(), Subject: subjectOf(r.GetSubject()),
-		Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()), Include: includeOf(r),
+		Type:       r.GetType(),
+		Permission: r.GetPermission(),
+		Subject:    subjectOf(r.GetSubject()),
+		Prefix:     r.GetIdPrefix(),
+		Limit:      int(r.GetLimit()),
+		Include:    includeOf(r),
 	}
 	request.ContextualRelations = r.GetContextualRelations()
 	request.Cursor, err = cursorOf(r.GetCursor())
@@ -81,9 +91,16 @@ func (s *permissionServer) ListSubjects(r *pembav1.ListSubjectsRequest, stream g
 	now := timestamppb.New(time.Unix(0, list.Time))
 	return sendList(stream.Context(), list, r, s.fillSubject, func(results []*pembav1.ListedSubject, n authz.ListCount) error {
 		return stream.Send(&pembav1.ListSubjectsResponse{
-			Subjects: results, Cursor: list.Cursor(), ConsistencyToken: list.Token, DecisionTime: now,
-			Count: n.Results, ConditionalCount: n.Conditional, ErrorCount: n.Errors, ExcludedCount: n.Excluded,
-			OmittedCount: list.Omitted.Count, MissingContext: list.Omitted.Missing,
+			Subjects:         results,
+			Cursor:           list.Cursor(),
+			ConsistencyToken: list.Token,
+			DecisionTime:     now,
+			Count:            n.Results,
+			ConditionalCount: n.Conditional,
+			ErrorCount:       n.Errors,
+			ExcludedCount:    n.Excluded,
+			OmittedCount:     list.Omitted.Count,
+			MissingContext:   list.Omitted.Missing,
 		})
 	})
 }
@@ -98,8 +115,13 @@ func listSubjectsOf(ctx context.Context, r *pembav1.ListSubjectsRequest) (reques
 		return request, missing("subject_type", "set it to the type of the subjects")
 	}
 	request = authz.ListSubjectsRequest{
-		Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
-		Type: r.GetSubjectType(), Relation: r.GetSubjectRelation(), Prefix: r.GetIdPrefix(), Limit: int(r.GetLimit()), Include: includeOf(r),
+		Object:     objectOf(r.GetObject()),
+		Permission: r.GetPermission(),
+		Type:       r.GetSubjectType(),
+		Relation:   r.GetSubjectRelation(),
+		Prefix:     r.GetIdPrefix(),
+		Limit:      int(r.GetLimit()),
+		Include:    includeOf(r),
 	}
 	request.Cursor, err = cursorOf(r.GetCursor())
 	if err != nil {

@@ -39,8 +39,13 @@ func (s *migrationServer) WriteMigration(ctx context.Context, r *internalpb.Writ
 		return nil, err
 	}
 	err = tenant.WriteMigration(ctx, guard.CallerOf(ctx), authz.MigrationWrite{
-		RunID: r.GetRunId(), TakeOver: r.GetTakeOver(), Schema: r.GetSchema(),
-		Model: part.Model, Assertions: part.Assertions, Writes: part.Writes, Deletes: part.Deletes,
+		RunID:      r.GetRunId(),
+		TakeOver:   r.GetTakeOver(),
+		Schema:     r.GetSchema(),
+		Model:      part.Model,
+		Assertions: part.Assertions,
+		Writes:     part.Writes,
+		Deletes:    part.Deletes,
 	})
 	if err != nil {
 		return nil, err

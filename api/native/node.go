@@ -33,12 +33,22 @@ type Raft interface {
 
 // These errors are returned for Raft-only requests if Config.Raft is nil.
 var (
-	errNoMembers = &authz.Error{Reason: apierr.FeatureNotEnabled, Detail: apierr.Case("raft"), Message: "nodes that use a database have no members and no leader",
-		Fix: "start or stop nodes as you need them"}
-	errNoHashes = &authz.Error{Reason: apierr.FeatureNotEnabled, Detail: apierr.Case("raft"),
+	errNoMembers = &authz.Error{
+		Reason:  apierr.FeatureNotEnabled,
+		Detail:  apierr.Case("raft"),
+		Message: "nodes that use a database have no members and no leader",
+		Fix:     "start or stop nodes as you need them",
+	}
+	errNoHashes = &authz.Error{
+		Reason:  apierr.FeatureNotEnabled,
+		Detail:  apierr.Case("raft"),
 		Message: "nodes that use a database hold different tenants, so they have no common hash",
-		Fix:     "omit --hash"}
-	errNoWholeBackup = &authz.Error{Reason: apierr.FeatureNotEnabled, Detail: apierr.Case("raft"),
+		Fix:     "omit --hash",
+	}
+	errNoWholeBackup = &authz.Error{
+		Reason:  apierr.FeatureNotEnabled,
+		Detail:  apierr.Case("raft"),
 		Message: "nodes that use a database cannot back up all tenants at once",
-		Fix:     `back up the database with PostgreSQL's tools, or one tenant with "pemba backup --tenant"`}
+		Fix:     `back up the database with PostgreSQL's tools, or one tenant with "pemba backup --tenant"`,
+	}
 )

@@ -32,9 +32,19 @@ func (s *nodeInfoServer) Discover(context.Context, *internalpb.DiscoverRequest) 
 		info = member.OutsiderInfo(s.node.Health().NodeID)
 	}
 	return &internalpb.DiscoverResponse{
-		NodeId: info.NodeID, DiskId: info.DiskID, Address: info.Addr, Stage: string(info.Stage), ClusterId: info.ClusterID,
-		BootstrapExpect: clampInt32(info.Expect), FeatureLevel: clampInt32(info.Level), LeaderAddress: info.Leader, ProposerId: info.Proposer,
-		RecoveryEpoch: info.RecoveryEpoch, Starting: info.Starting, ProcessId: info.Process, ProtocolVersion: clampInt32(info.Protocol),
+		NodeId:          info.NodeID,
+		DiskId:          info.DiskID,
+		Address:         info.Addr,
+		Stage:           string(info.Stage),
+		ClusterId:       info.ClusterID,
+		BootstrapExpect: clampInt32(info.Expect),
+		FeatureLevel:    clampInt32(info.Level),
+		LeaderAddress:   info.Leader,
+		ProposerId:      info.Proposer,
+		RecoveryEpoch:   info.RecoveryEpoch,
+		Starting:        info.Starting,
+		ProcessId:       info.Process,
+		ProtocolVersion: clampInt32(info.Protocol),
 	}, nil
 }
 

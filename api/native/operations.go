@@ -14,11 +14,26 @@ import (
 
 func protoNode(n commitlog.NodeStatus) *pembav1.NodeStatus {
 	out := &pembav1.NodeStatus{
-		Id: n.ID, Address: n.Addr, ClientAddress: n.ClientAddr, Voter: n.Voter, Reachable: n.Problem == "", ErrorMessage: n.Problem,
-		State:   stateOf(n.State),
-		Version: n.Version, MaxFeatureLevel: clampInt32(n.Level), Ready: n.Ready, Term: n.Term, AppliedRevision: n.Applied,
-		CommitIndex: n.CommitIndex, LastLogIndex: n.LastLogIndex, LagRevisions: n.Lag, LastContactAge: durationpb.New(n.LastContact),
-		MaxDepth: clampInt32(n.MaxDepth), MemoryUsedBytes: n.Memory.Used, MemoryLimitBytes: n.Memory.Limit, Alarms: protoAlarms(n.Alarms),
+		Id:               n.ID,
+		Address:          n.Addr,
+		ClientAddress:    n.ClientAddr,
+		Voter:            n.Voter,
+		Reachable:        n.Problem == "",
+		ErrorMessage:     n.Problem,
+		State:            stateOf(n.State),
+		Version:          n.Version,
+		MaxFeatureLevel:  clampInt32(n.Level),
+		Ready:            n.Ready,
+		Term:             n.Term,
+		AppliedRevision:  n.Applied,
+		CommitIndex:      n.CommitIndex,
+		LastLogIndex:     n.LastLogIndex,
+		LagRevisions:     n.Lag,
+		LastContactAge:   durationpb.New(n.LastContact),
+		MaxDepth:         clampInt32(n.MaxDepth),
+		MemoryUsedBytes:  n.Memory.Used,
+		MemoryLimitBytes: n.Memory.Limit,
+		Alarms:           protoAlarms(n.Alarms),
 	}
 	out.HashErrorMessage = n.HashProblem
 	if n.Hash != nil {

@@ -32,7 +32,10 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 		return nil, withConsistencyField(err, request.Consistency)
 	}
 	reply := &pembav1.ListPermissionsResponse{
-		ConsistencyToken: a.Token, DecisionTime: timestamppb.New(time.Unix(0, a.Time)), OmittedCount: a.Omitted.Count, MissingContext: a.Omitted.Missing,
+		ConsistencyToken: a.Token,
+		DecisionTime:     timestamppb.New(time.Unix(0, a.Time)),
+		OmittedCount:     a.Omitted.Count,
+		MissingContext:   a.Omitted.Missing,
 	}
 	for i := range a.Permissions {
 		p := &a.Permissions[i]

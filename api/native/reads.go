@@ -122,9 +122,12 @@ func sendTuples(ctx context.Context, reading *authz.Reading, send func(tuples []
 
 // errUnmatchedPattern keeps a deletion from succeeding if its caller expected "*" to match any text. The caller
 // would otherwise believe that the access is gone.
-var errUnmatchedPattern = &authz.Error{Reason: apierr.InvalidField, Field: "filter",
+var errUnmatchedPattern = &authz.Error{
+	Reason:  apierr.InvalidField,
+	Field:   "filter",
 	Message: `the filter matches no tuple, because "*" in an ID or a prefix is an ordinary character`,
-	Fix:     `to select objects by the beginning of their ID, use a prefix without "*": id_prefix in the API, or --prefix in the CLI`}
+	Fix:     `to select objects by the beginning of their ID, use a prefix without "*": id_prefix in the API, or --prefix in the CLI`,
+}
 
 // DeleteMatching deletes the tuples that match a filter and streams its progress.
 func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream grpc.ServerStreamingServer[pembav1.DeleteMatchingResponse]) error {
@@ -136,7 +139,10 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 		return err
 	}
 	request := authz.DeleteMatchingRequest{
-		Filter: filter, Limit: r.GetLimit(), AllowBroadFilter: r.GetAllowBroadFilter(), Metadata: r.GetMetadataJson(),
+		Filter:           filter,
+		Limit:            r.GetLimit(),
+		AllowBroadFilter: r.GetAllowBroadFilter(),
+		Metadata:         r.GetMetadataJson(),
 	}
 	ctx := stream.Context()
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())
@@ -148,7 +154,12 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 			return errUnmatchedPattern
 		}
 		return stream.Send(&pembav1.DeleteMatchingResponse{
-			DeletedCount: d.Deleted, Complete: d.Complete, Atomic: d.Atomic, ConsistencyToken: d.Token, StartToken: d.Start, UnsafeRelations: d.Unsafe,
+			DeletedCount:     d.Deleted,
+			Complete:         d.Complete,
+			Atomic:           d.Atomic,
+			ConsistencyToken: d.Token,
+			StartToken:       d.Start,
+			UnsafeRelations:  d.Unsafe,
 		})
 	})
 }
@@ -173,8 +184,11 @@ func (s *tupleServer) DeleteObject(r *pembav1.DeleteObjectRequest, stream grpc.S
 			return err
 		}
 		return stream.Send(&pembav1.DeleteObjectResponse{
-			ConsistencyToken: removal.Token, StartToken: removal.Start,
-			DeletedCount: uint64(removal.DeletedCount), KeptCount: uint64(removal.KeptCount), ListsComplete: true,
+			ConsistencyToken: removal.Token,
+			StartToken:       removal.Start,
+			DeletedCount:     uint64(removal.DeletedCount),
+			KeptCount:        uint64(removal.KeptCount),
+			ListsComplete:    true,
 		})
 	})
 }

@@ -92,7 +92,10 @@ func (s *replicationServer) ReadIndex(ctx context.Context, r *internalpb.ReadInd
 
 func replicaRequestOf(r *internalpb.ReplicateStart) (authz.ReplicaRequest, error) {
 	request := authz.ReplicaRequest{
-		Permissions: r.GetPermissions(), StartToken: r.GetStartToken(), Types: r.GetObjectTypes(), Version: r.GetVersion(),
+		Permissions: r.GetPermissions(),
+		StartToken:  r.GetStartToken(),
+		Types:       r.GetObjectTypes(),
+		Version:     r.GetVersion(),
 	}
 	switch {
 	case r == nil:

@@ -23,11 +23,16 @@ func (s *clusterServer) ResetTime(ctx context.Context, r *pembav1.ResetTimeReque
 		}
 	}
 	reply := &pembav1.ResetTimeResponse{
-		DecisionTime: timestamppb.New(plan.Time), WatermarkOffset: durationpb.New(plan.WatermarkOffset), UnexaminedTenantCount: uint64(plan.Unexamined),
+		DecisionTime:          timestamppb.New(plan.Time),
+		WatermarkOffset:       durationpb.New(plan.WatermarkOffset),
+		UnexaminedTenantCount: uint64(plan.Unexamined),
 	}
 	for _, revived := range plan.Revived {
 		reply.RevivedItems = append(reply.RevivedItems, &pembav1.RevivedItems{
-			Tenant: revived.Tenant, Description: revived.Description, Count: uint64(revived.Count), Complete: !revived.IsPartial,
+			Tenant:      revived.Tenant,
+			Description: revived.Description,
+			Count:       uint64(revived.Count),
+			Complete:    !revived.IsPartial,
 		})
 	}
 	return reply, nil

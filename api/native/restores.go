@@ -20,7 +20,9 @@ func (s *migrationServer) BeginRestore(ctx context.Context, r *internalpb.BeginR
 	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema(), Tokens: r.GetConsistencyTokens()}
 	request.MigrationRunID = r.GetMigrationRunId()
 	request.Constraints = authz.Constraints{
-		Single: r.GetConstraints().GetSingleRelations(), Acyclic: r.GetConstraints().GetAcyclicRelations(), Never: r.GetConstraints().GetInvariants(),
+		Single:  r.GetConstraints().GetSingleRelations(),
+		Acyclic: r.GetConstraints().GetAcyclicRelations(),
+		Never:   r.GetConstraints().GetInvariants(),
 	}
 	if st := r.GetStore(); st != nil {
 		request.OpenFGAStore = &authz.OpenFGAStoreInfo{Name: st.GetName(), Created: st.GetCreateTime().AsTime()}
@@ -31,9 +33,14 @@ func (s *migrationServer) BeginRestore(ctx context.Context, r *internalpb.BeginR
 			queries[q.GetShape()] = authz.SyncQuery{HasRelation: q.GetHasRelation(), HasCaveat: q.GetHasCaveat(), HasExpiration: q.GetHasExpiration()}
 		}
 		request.Syncs = append(request.Syncs, authz.Sync{
-			Name: given.GetName(), Shapes: given.GetShapes(), Source: given.GetSource(), IsReleased: given.GetReleased(),
-			ReleasedShapes: given.GetReleasedShapes(), Queries: queries, MaxAge: given.GetMaxAge().AsDuration(),
-			Health: authz.SyncHealth{Age: given.GetAge().AsDuration()},
+			Name:           given.GetName(),
+			Shapes:         given.GetShapes(),
+			Source:         given.GetSource(),
+			IsReleased:     given.GetReleased(),
+			ReleasedShapes: given.GetReleasedShapes(),
+			Queries:        queries,
+			MaxAge:         given.GetMaxAge().AsDuration(),
+			Health:         authz.SyncHealth{Age: given.GetAge().AsDuration()},
 		})
 	}
 	if err := s.service.BeginRestore(ctx, guard.CallerOf(ctx), request); err != nil {

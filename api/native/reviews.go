@@ -39,8 +39,14 @@ func (s *reviewServer) Review(r *pembav1.ReviewRequest, stream grpc.ServerStream
 		return err
 	}
 	request := authz.ReviewRequest{
-		Target: subjectOf(r.GetTarget()), AsSubject: r.GetAsSubject(), WholeTenant: r.GetWholeTenant(), Permission: r.GetPermission(),
-		BySubject: r.GetBySubject(), Removable: r.GetRemovableRelations(), Limit: int(r.GetMaxRows()), Consistency: consistency,
+		Target:      subjectOf(r.GetTarget()),
+		AsSubject:   r.GetAsSubject(),
+		WholeTenant: r.GetWholeTenant(),
+		Permission:  r.GetPermission(),
+		BySubject:   r.GetBySubject(),
+		Removable:   r.GetRemovableRelations(),
+		Limit:       int(r.GetMaxRows()),
+		Consistency: consistency,
 	}
 	ctx := stream.Context()
 	out := reviewSender{ctx, stream.Send}
@@ -117,8 +123,13 @@ func (s *reviewServer) Offboard(r *pembav1.OffboardRequest, stream grpc.ServerSt
 func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pembav1.Offboarding) error) error {
 	remaining := reviewSender{ctx, func(part *pembav1.ReviewResponse) error { return send(&pembav1.Offboarding{RemainingAccess: part}) }}
 	first := &pembav1.Offboarding{
-		PlanId: o.PlanID, StartToken: o.Start, OrphansComplete: !o.HasMoreOrphans, KeepsAccess: o.KeepsAccess,
-		DeletedCount: uint64(o.DeletedCount), KeptCount: uint64(o.KeptCount), ListsComplete: true,
+		PlanId:          o.PlanID,
+		StartToken:      o.Start,
+		OrphansComplete: !o.HasMoreOrphans,
+		KeepsAccess:     o.KeepsAccess,
+		DeletedCount:    uint64(o.DeletedCount),
+		KeptCount:       uint64(o.KeptCount),
+		ListsComplete:   true,
 	}
 	if o.Rejection != nil {
 		first.Rejected = true
@@ -130,8 +141,10 @@ func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pemba
 	err := sendParts(ctx, len(o.Orphans), func(i int) *pembav1.OrphanedPermission {
 		orphan := &o.Orphans[i]
 		return &pembav1.OrphanedPermission{
-			Object: &pembav1.Object{Type: orphan.Object.Type, Id: orphan.Object.ID}, Permission: orphan.Permission,
-			ExclusionOnly: orphan.IsOnlySubtracted, HasAccess: orphan.HasAccess,
+			Object:        &pembav1.Object{Type: orphan.Object.Type, Id: orphan.Object.ID},
+			Permission:    orphan.Permission,
+			ExclusionOnly: orphan.IsOnlySubtracted,
+			HasAccess:     orphan.HasAccess,
 		}
 	}, func(part []*pembav1.OrphanedPermission) error { return send(&pembav1.Offboarding{Orphans: part}) })
 	if err != nil {
@@ -200,9 +213,13 @@ type reviewSender struct {
 
 func (s reviewSender) sendSummary(r *authz.Review) error {
 	err := s.send(&pembav1.ReviewResponse{
-		Complete: r.Incomplete == "", Message: r.Incomplete, TargetKind: pembav1.ReviewResponse_TargetKind(r.Scope),
-		SubjectUnknown: r.Unknown != "", SubjectUnknownMessage: r.Unknown,
-		ConsistencyToken: r.Token, DecisionTime: timestamppb.New(time.Unix(0, r.Time)),
+		Complete:              r.Incomplete == "",
+		Message:               r.Incomplete,
+		TargetKind:            pembav1.ReviewResponse_TargetKind(r.Scope),
+		SubjectUnknown:        r.Unknown != "",
+		SubjectUnknownMessage: r.Unknown,
+		ConsistencyToken:      r.Token,
+		DecisionTime:          timestamppb.New(time.Unix(0, r.Time)),
 	})
 	if err != nil {
 		return err
@@ -214,8 +231,15 @@ func (s reviewSender) sendSummary(r *authz.Review) error {
 	return sendParts(s.ctx, len(lines), func(i int) *pembav1.ReviewLine {
 		l := &lines[i]
 		return &pembav1.ReviewLine{
-			Permission: l.Permission, Type: l.Type, Kind: pembav1.ReviewLine_Kind(l.Kind), Via: l.Via, Text: l.Text, ExclusionOnly: l.IsOnlySubtracted,
-			RowCount: uint32(l.Rows), ConditionalCount: uint32(l.Conditional), ExpiringCount: uint32(l.Expiring),
+			Permission:       l.Permission,
+			Type:             l.Type,
+			Kind:             pembav1.ReviewLine_Kind(l.Kind),
+			Via:              l.Via,
+			Text:             l.Text,
+			ExclusionOnly:    l.IsOnlySubtracted,
+			RowCount:         uint32(l.Rows),
+			ConditionalCount: uint32(l.Conditional),
+			ExpiringCount:    uint32(l.Expiring),
 		}
 	}, func(part []*pembav1.ReviewLine) error { return s.send(&pembav1.ReviewResponse{SummaryLines: part}) })
 }
@@ -253,9 +277,13 @@ func protoReviewSubject(s *authz.ReviewSubject) *pembav1.ReviewSubject {
 
 func protoReviewRow(r *authz.ReviewRow) *pembav1.ReviewRow {
 	row := &pembav1.ReviewRow{
-		Subject: &pembav1.Subject{Type: r.Subject.Type, Id: r.Subject.ID, Relation: r.Subject.Relation}, Permission: r.Permission,
-		Object: &pembav1.Object{Type: r.Object.Type, Id: r.Object.ID}, Decision: decisionOfOutcome(r.Outcome), Message: r.Note,
-		PathsComplete: !r.HasMorePaths, ExclusionOnly: r.IsOnlySubtracted,
+		Subject:       &pembav1.Subject{Type: r.Subject.Type, Id: r.Subject.ID, Relation: r.Subject.Relation},
+		Permission:    r.Permission,
+		Object:        &pembav1.Object{Type: r.Object.Type, Id: r.Object.ID},
+		Decision:      decisionOfOutcome(r.Outcome),
+		Message:       r.Note,
+		PathsComplete: !r.HasMorePaths,
+		ExclusionOnly: r.IsOnlySubtracted,
 	}
 	if expires := r.Expires(); expires != 0 {
 		row.ExpireTime = timestamppb.New(unixnano.Time(expires))

@@ -98,7 +98,10 @@ func (s *schemaServer) ReadSchema(ctx context.Context, r *pembav1.ReadSchemaRequ
 		return nil, err
 	}
 	return &pembav1.ReadSchemaResponse{
-		Schema: text.Source, Constraints: protoConstraints(text.Constraints), ConsistencyToken: text.Token, DecisionTime: timestamppb.New(now),
+		Schema:           text.Source,
+		Constraints:      protoConstraints(text.Constraints),
+		ConsistencyToken: text.Token,
+		DecisionTime:     timestamppb.New(now),
 	}, nil
 }
 
@@ -132,7 +135,11 @@ func protoTypes(s *authz.ParsedSchema) []*pembav1.ObjectType {
 			for _, k := range r.Types {
 				relation.AllowedSubjects = append(relation.AllowedSubjects, k.String())
 				relation.SubjectKinds = append(relation.SubjectKinds, &pembav1.ObjectType_SubjectKind{
-					Type: k.Type, Relation: k.Relation, Wildcard: k.Wildcard, Caveat: k.Caveat, RequiresExpiration: k.Expiration,
+					Type:               k.Type,
+					Relation:           k.Relation,
+					Wildcard:           k.Wildcard,
+					Caveat:             k.Caveat,
+					RequiresExpiration: k.Expiration,
 				})
 			}
 			described.Relations = append(described.Relations, relation)
@@ -154,7 +161,11 @@ func (s *schemaServer) ValidateSchema(ctx context.Context, r *pembav1.ValidateSc
 	reply := &pembav1.ValidateSchemaResponse{Warnings: protoWarnings(d.Warnings), Formatted: d.Formatted, Types: protoTypes(d.Schema), Caveats: d.Caveats}
 	for _, e := range d.Errors {
 		reply.Errors = append(reply.Errors, &pembav1.SchemaError{
-			Message: e.Message, Line: clampInt32(e.Line), Column: clampInt32(e.Column), Value: truncate(e.Word), Fix: e.Hint,
+			Message: e.Message,
+			Line:    clampInt32(e.Line),
+			Column:  clampInt32(e.Column),
+			Value:   truncate(e.Word),
+			Fix:     e.Hint,
 		})
 	}
 	return reply, nil
@@ -193,7 +204,11 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 // DiffResponse converts a schema comparison to a DiffSchema response. It leaves the Impact field unset.
 func DiffResponse(d *authz.SchemaDiff) *pembav1.DiffSchemaResponse {
 	reply := &pembav1.DiffSchemaResponse{
-		Warnings: protoWarnings(d.Warnings), Text: d.Text, ConsistencyToken: d.Token, HasSchema: d.HasSchema, HasTuples: d.HasTuples,
+		Warnings:         protoWarnings(d.Warnings),
+		Text:             d.Text,
+		ConsistencyToken: d.Token,
+		HasSchema:        d.HasSchema,
+		HasTuples:        d.HasTuples,
 	}
 	if d.Rejection != nil {
 		reply.Rejected = true
@@ -213,7 +228,11 @@ func DiffResponse(d *authz.SchemaDiff) *pembav1.DiffSchemaResponse {
 	}
 	for _, o := range d.Orphans {
 		reply.OrphanedTuples = append(reply.OrphanedTuples, &pembav1.OrphanedTuples{
-			Shape: o.Shape, Count: o.Count, Examples: o.Examples, Message: o.Problem, Fix: o.Fix,
+			Shape:    o.Shape,
+			Count:    o.Count,
+			Examples: o.Examples,
+			Message:  o.Problem,
+			Fix:      o.Fix,
 		})
 	}
 	return reply

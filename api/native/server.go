@@ -22,8 +22,13 @@ const maxBareRequest = 256 << 10
 func Register(server *guard.Server, c Config) {
 	b := base{service: c.Service, heartbeat: cmp.Or(c.Heartbeat, 5*time.Second), log: server.Log}
 	cluster := &clusterServer{
-		base: b, node: c.Node, raft: c.Raft, version: c.Version, backupRecord: c.BackupRecord, problems: c.Problems,
-		backups: &work.Budget{Limit: 1},
+		base:         b,
+		node:         c.Node,
+		raft:         c.Raft,
+		version:      c.Version,
+		backupRecord: c.BackupRecord,
+		problems:     c.Problems,
+		backups:      &work.Budget{Limit: 1},
 	}
 	nodeInfo := &nodeInfoServer{node: c.Node, raft: c.Raft, diagnose: c.Diagnose}
 	server.Register(

@@ -25,8 +25,13 @@ func (s *syncServer) RegisterSync(ctx context.Context, r *pembav1.RegisterSyncRe
 		return nil, err
 	}
 	registration, token, err := tenant.Syncs().Register(ctx, guard.CallerOf(ctx), authz.RegisterSyncRequest{
-		Name: r.GetName(), Shapes: r.GetShapes(), Source: r.GetSource(), AllowNewSource: r.GetAllowNewSource(),
-		IfUnchangedSince: r.GetIfUnchangedSince(), Queries: syncQueriesOf(r.GetQueries()), MaxAge: r.GetMaxAge().AsDuration(),
+		Name:             r.GetName(),
+		Shapes:           r.GetShapes(),
+		Source:           r.GetSource(),
+		AllowNewSource:   r.GetAllowNewSource(),
+		IfUnchangedSince: r.GetIfUnchangedSince(),
+		Queries:          syncQueriesOf(r.GetQueries()),
+		MaxAge:           r.GetMaxAge().AsDuration(),
 	})
 	if err != nil {
 		return nil, withFieldRenamed(err, "consistency.token", "if_unchanged_since")
@@ -47,7 +52,12 @@ func (s *syncServer) ListSyncs(ctx context.Context, r *pembav1.ListSyncsRequest)
 	reply := &pembav1.ListSyncsResponse{ConsistencyToken: token}
 	for _, found := range syncs {
 		out := &pembav1.Sync{
-			Name: found.Name, Shapes: found.Shapes, Source: found.Source, Released: found.IsReleased, RegistrationId: found.Registration, Sequence: found.Sequence,
+			Name:           found.Name,
+			Shapes:         found.Shapes,
+			Source:         found.Source,
+			Released:       found.IsReleased,
+			RegistrationId: found.Registration,
+			Sequence:       found.Sequence,
 			ReleasedShapes: found.ReleasedShapes,
 		}
 		for _, shape := range found.Shapes {

@@ -94,7 +94,9 @@ func isEpochExpiry(e tuple.Expiry) bool {
 // epochExpiryError returns the error for a tuple that expires in 1970. The field argument is the tuple's path.
 func epochExpiryError(field string, t tuple.Tuple) error {
 	return &authz.Error{
-		Reason: apierr.InvalidField, Field: field + ".expire_time", Value: t.ExpireTime.String(),
+		Reason:  apierr.InvalidField,
+		Field:   field + ".expire_time",
+		Value:   t.ExpireTime.String(),
 		Message: fmt.Sprintf("the expiry of %q is in 1970, so it was probably computed with the wrong time unit", truncate(t.Key().String())),
 		Fix:     "correct the time; only to restore a tuple that was stored with this expiry, use --allow-epoch-expiry or set allow_epoch_expiry",
 	}

@@ -148,7 +148,11 @@ func preconditionOf(ctx context.Context, field string, p *pembav1.Precondition) 
 // Check request.
 func allowedOf(ctx context.Context, field string, p *pembav1.Precondition_Allowed) (authz.Precondition, error) {
 	check, err := checkRequestOf(ctx, &pembav1.CheckRequest{
-		Object: p.GetObject(), Permission: p.GetPermission(), Subject: p.GetSubject(), ContextJson: p.GetContextJson(), ContextualTuples: p.GetContextualTuples(),
+		Object:           p.GetObject(),
+		Permission:       p.GetPermission(),
+		Subject:          p.GetSubject(),
+		ContextJson:      p.GetContextJson(),
+		ContextualTuples: p.GetContextualTuples(),
 	})
 	if err != nil {
 		return authz.Precondition{}, withFieldPrefix(field, err)

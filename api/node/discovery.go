@@ -48,7 +48,8 @@ func (d *Discovery) credentials() (credentials.TransportCredentials, error) {
 		return nil, err
 	}
 	return credentials.NewTLS(&tls.Config{
-		MinVersion: tls.VersionTLS12, RootCAs: roots,
+		MinVersion:           tls.VersionTLS12,
+		RootCAs:              roots,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return d.tls.Certificate() },
 	}), nil
 }

@@ -129,7 +129,10 @@ func (s *server) Join(ctx context.Context, r *nodev1.JoinRequest) (*nodev1.JoinR
 
 func (s *server) Operate(ctx context.Context, r *nodev1.OperateRequest) (*nodev1.OperateResponse, error) {
 	leader, err := s.service.Operate(ctx, cluster.Operation{
-		Kind: cluster.OperationKind(r.GetKind()), ID: r.GetId(), Force: r.GetForce(), By: commitlog.Actor{Name: r.GetCaller(), Address: r.GetAddress()},
+		Kind:  cluster.OperationKind(r.GetKind()),
+		ID:    r.GetId(),
+		Force: r.GetForce(),
+		By:    commitlog.Actor{Name: r.GetCaller(), Address: r.GetAddress()},
 	})
 	return &nodev1.OperateResponse{LeaderId: leader}, err
 }

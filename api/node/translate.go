@@ -27,8 +27,15 @@ func resultOut(r cluster.Result) *nodev1.Result {
 	}
 	o := r.Outcome
 	return &nodev1.Result{
-		Code: uint32(o.Code), Revision: o.Revision, Index: int64(o.Index), Detail: o.Detail, Replayed: o.Replayed,
-		Created: int64(o.Counts.Created), Changed: int64(o.Counts.Changed), Deleted: int64(o.Counts.Deleted), Unchanged: int64(o.Counts.Unchanged),
+		Code:      uint32(o.Code),
+		Revision:  o.Revision,
+		Index:     int64(o.Index),
+		Detail:    o.Detail,
+		Replayed:  o.Replayed,
+		Created:   int64(o.Counts.Created),
+		Changed:   int64(o.Counts.Changed),
+		Deleted:   int64(o.Counts.Deleted),
+		Unchanged: int64(o.Counts.Unchanged),
 	}
 }
 
@@ -37,9 +44,16 @@ func resultIn(r *nodev1.Result) cluster.Result {
 		return cluster.Result{Err: failureIn(f)}
 	}
 	return cluster.Result{Outcome: store.Outcome{
-		Code: store.Code(r.GetCode()), Revision: r.GetRevision(), Index: int(r.GetIndex()), Detail: r.GetDetail(), Replayed: r.GetReplayed(),
+		Code:     store.Code(r.GetCode()),
+		Revision: r.GetRevision(),
+		Index:    int(r.GetIndex()),
+		Detail:   r.GetDetail(),
+		Replayed: r.GetReplayed(),
 		Counts: store.WriteCounts{
-			Created: int(r.GetCreated()), Changed: int(r.GetChanged()), Deleted: int(r.GetDeleted()), Unchanged: int(r.GetUnchanged()),
+			Created:   int(r.GetCreated()),
+			Changed:   int(r.GetChanged()),
+			Deleted:   int(r.GetDeleted()),
+			Unchanged: int(r.GetUnchanged()),
 		},
 	}}
 }
@@ -58,16 +72,28 @@ func diskReportOut(r cluster.DiskReport) *nodev1.DiskResponse {
 
 func diskReportIn(r *nodev1.DiskResponse) cluster.DiskReport {
 	return cluster.DiskReport{
-		Member: termReportIn(r.GetMember()), LastIndex: r.GetLastLogIndex(), Latency: time.Duration(r.GetLatency()), IsLow: r.GetLow(),
+		Member:    termReportIn(r.GetMember()),
+		LastIndex: r.GetLastLogIndex(),
+		Latency:   time.Duration(r.GetLatency()),
+		IsLow:     r.GetLow(),
 		Available: r.GetAvailableBytes(),
 	}
 }
 
 func nodeInfoOut(s cluster.NodeInfo) *nodev1.DiscoverResponse {
 	return &nodev1.DiscoverResponse{
-		NodeId: s.NodeID, DiskId: s.DiskID, Address: s.Addr, Stage: string(s.Stage), ClusterId: s.ClusterID,
-		BootstrapExpect: int32(s.Expect), FeatureLevel: int32(s.Level), LeaderAddress: s.Leader, ProposerId: s.Proposer,
-		RecoveryEpoch: s.RecoveryEpoch, Starting: s.Starting, ProcessId: s.Process,
+		NodeId:          s.NodeID,
+		DiskId:          s.DiskID,
+		Address:         s.Addr,
+		Stage:           string(s.Stage),
+		ClusterId:       s.ClusterID,
+		BootstrapExpect: int32(s.Expect),
+		FeatureLevel:    int32(s.Level),
+		LeaderAddress:   s.Leader,
+		ProposerId:      s.Proposer,
+		RecoveryEpoch:   s.RecoveryEpoch,
+		Starting:        s.Starting,
+		ProcessId:       s.Process,
 	}
 }
 
@@ -89,9 +115,18 @@ type nodeInfo interface {
 
 func nodeInfoIn(r nodeInfo) cluster.NodeInfo {
 	return cluster.NodeInfo{
-		NodeID: r.GetNodeId(), DiskID: r.GetDiskId(), Addr: r.GetAddress(), Stage: cluster.Stage(r.GetStage()), ClusterID: r.GetClusterId(),
-		Expect: int(r.GetBootstrapExpect()), Level: int(r.GetFeatureLevel()), Leader: r.GetLeaderAddress(), Proposer: r.GetProposerId(),
-		RecoveryEpoch: r.GetRecoveryEpoch(), Starting: r.GetStarting(), Process: r.GetProcessId(),
+		NodeID:        r.GetNodeId(),
+		DiskID:        r.GetDiskId(),
+		Addr:          r.GetAddress(),
+		Stage:         cluster.Stage(r.GetStage()),
+		ClusterID:     r.GetClusterId(),
+		Expect:        int(r.GetBootstrapExpect()),
+		Level:         int(r.GetFeatureLevel()),
+		Leader:        r.GetLeaderAddress(),
+		Proposer:      r.GetProposerId(),
+		RecoveryEpoch: r.GetRecoveryEpoch(),
+		Starting:      r.GetStarting(),
+		Process:       r.GetProcessId(),
 	}
 }
 
@@ -113,15 +148,33 @@ func planIn(r *nodev1.PromiseRequest) cluster.BootstrapPlan {
 
 func joinOut(r cluster.JoinRequest) *nodev1.JoinRequest {
 	return &nodev1.JoinRequest{
-		Id: r.ID, DiskId: r.Disk, Address: r.Addr, ClientAddress: r.ClientAddr, Voter: r.Voter, FeatureLevel: int32(r.Level),
-		ClusterId: r.Cluster, RecoveryEpoch: r.RecoveryEpoch, Ready: r.Ready, Revision: r.Revision, ProcessId: r.Process,
+		Id:            r.ID,
+		DiskId:        r.Disk,
+		Address:       r.Addr,
+		ClientAddress: r.ClientAddr,
+		Voter:         r.Voter,
+		FeatureLevel:  int32(r.Level),
+		ClusterId:     r.Cluster,
+		RecoveryEpoch: r.RecoveryEpoch,
+		Ready:         r.Ready,
+		Revision:      r.Revision,
+		ProcessId:     r.Process,
 	}
 }
 
 func joinIn(r *nodev1.JoinRequest) cluster.JoinRequest {
 	return cluster.JoinRequest{
-		ID: r.GetId(), Disk: r.GetDiskId(), Addr: r.GetAddress(), ClientAddr: r.GetClientAddress(), Voter: r.GetVoter(), Level: int(r.GetFeatureLevel()),
-		Cluster: r.GetClusterId(), RecoveryEpoch: r.GetRecoveryEpoch(), Ready: r.GetReady(), Revision: r.GetRevision(), Process: r.GetProcessId(),
+		ID:            r.GetId(),
+		Disk:          r.GetDiskId(),
+		Addr:          r.GetAddress(),
+		ClientAddr:    r.GetClientAddress(),
+		Voter:         r.GetVoter(),
+		Level:         int(r.GetFeatureLevel()),
+		Cluster:       r.GetClusterId(),
+		RecoveryEpoch: r.GetRecoveryEpoch(),
+		Ready:         r.GetReady(),
+		Revision:      r.GetRevision(),
+		Process:       r.GetProcessId(),
 	}
 }
 
@@ -135,25 +188,53 @@ func joinedIn(r *nodev1.JoinResponse) cluster.Joined {
 
 func statusOut(s cluster.NodeStatus) *nodev1.StatusResponse {
 	return &nodev1.StatusResponse{
-		Id: s.ID, Address: s.Addr, ClientAddress: s.ClientAddr, State: s.State, Version: s.Version, FeatureLevel: int32(s.Level),
-		Ready: s.Ready, Term: s.Term, AppliedRevision: s.Applied, CommitIndex: s.CommitIndex, LastLogIndex: s.LastLogIndex,
-		LastContact: int64(s.LastContact), Clock: s.Clock.Wall, DiskFull: s.DiskFull, MaxDepth: int32(s.MaxDepth),
-		RoleCatalogVersion: int32(s.RoleCatalogVersion), MemoryUsed: s.Memory.Used, MemoryLimit: s.Memory.Limit,
-		Watermark: s.Clock.Watermark.Time, TimeResets: s.Clock.Watermark.Resets,
-		KeysDigest: s.Keys.Digest, KeysAge: int64(s.Keys.Age),
-		Alarms: alarmsOut(s.Alarms),
+		Id:                 s.ID,
+		Address:            s.Addr,
+		ClientAddress:      s.ClientAddr,
+		State:              s.State,
+		Version:            s.Version,
+		FeatureLevel:       int32(s.Level),
+		Ready:              s.Ready,
+		Term:               s.Term,
+		AppliedRevision:    s.Applied,
+		CommitIndex:        s.CommitIndex,
+		LastLogIndex:       s.LastLogIndex,
+		LastContact:        int64(s.LastContact),
+		Clock:              s.Clock.Wall,
+		DiskFull:           s.DiskFull,
+		MaxDepth:           int32(s.MaxDepth),
+		RoleCatalogVersion: int32(s.RoleCatalogVersion),
+		MemoryUsed:         s.Memory.Used,
+		MemoryLimit:        s.Memory.Limit,
+		Watermark:          s.Clock.Watermark.Time,
+		TimeResets:         s.Clock.Watermark.Resets,
+		KeysDigest:         s.Keys.Digest,
+		KeysAge:            int64(s.Keys.Age),
+		Alarms:             alarmsOut(s.Alarms),
 	}
 }
 
 func statusIn(r *nodev1.StatusResponse) cluster.NodeStatus {
 	return cluster.NodeStatus{
-		ID: r.GetId(), Addr: r.GetAddress(), ClientAddr: r.GetClientAddress(), State: r.GetState(), Version: r.GetVersion(), Level: int(r.GetFeatureLevel()),
-		Ready: r.GetReady(), Term: r.GetTerm(), Applied: r.GetAppliedRevision(), CommitIndex: r.GetCommitIndex(), LastLogIndex: r.GetLastLogIndex(),
-		LastContact: time.Duration(r.GetLastContact()), DiskFull: r.GetDiskFull(), MaxDepth: int(r.GetMaxDepth()),
-		RoleCatalogVersion: int(r.GetRoleCatalogVersion()), Memory: cluster.MemoryUse{Used: r.GetMemoryUsed(), Limit: r.GetMemoryLimit()},
-		Clock:  clock.Reading{Wall: r.GetClock(), Watermark: store.Watermark{Resets: r.GetTimeResets(), Time: r.GetWatermark()}},
-		Keys:   commitlog.KeySet{Digest: r.GetKeysDigest(), Age: time.Duration(r.GetKeysAge())},
-		Alarms: alarmsIn(r.GetAlarms()),
+		ID:                 r.GetId(),
+		Addr:               r.GetAddress(),
+		ClientAddr:         r.GetClientAddress(),
+		State:              r.GetState(),
+		Version:            r.GetVersion(),
+		Level:              int(r.GetFeatureLevel()),
+		Ready:              r.GetReady(),
+		Term:               r.GetTerm(),
+		Applied:            r.GetAppliedRevision(),
+		CommitIndex:        r.GetCommitIndex(),
+		LastLogIndex:       r.GetLastLogIndex(),
+		LastContact:        time.Duration(r.GetLastContact()),
+		DiskFull:           r.GetDiskFull(),
+		MaxDepth:           int(r.GetMaxDepth()),
+		RoleCatalogVersion: int(r.GetRoleCatalogVersion()),
+		Memory:             cluster.MemoryUse{Used: r.GetMemoryUsed(), Limit: r.GetMemoryLimit()},
+		Clock:              clock.Reading{Wall: r.GetClock(), Watermark: store.Watermark{Resets: r.GetTimeResets(), Time: r.GetWatermark()}},
+		Keys:               commitlog.KeySet{Digest: r.GetKeysDigest(), Age: time.Duration(r.GetKeysAge())},
+		Alarms:             alarmsIn(r.GetAlarms()),
 	}
 }
 

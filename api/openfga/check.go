@@ -26,7 +26,10 @@ func (s *server) Check(ctx context.Context, r *fga.CheckRequest) (*fga.CheckResp
 		return nil, err
 	}
 	result, err := s.service.Check(ctx, r.GetStoreId(), authz.CheckRequest{
-		Model: model, Query: q, Contextual: contextual, Consistency: consistency,
+		Model:       model,
+		Query:       q,
+		Contextual:  contextual,
+		Consistency: consistency,
 	})
 	allowed, err := isAllowed(result.Decision, result.Missing, err)
 	if err != nil {
@@ -63,8 +66,12 @@ func isAllowed(d authz.Decision, missing []string, err error) (bool, error) {
 	case err != nil:
 		return false, err
 	case d == authz.Conditional:
-		return false, &authz.Error{Reason: apierr.MissingContext, Field: "context",
-			Message: fmt.Sprintf("a condition is missing context parameters '%v'", missing), Fix: "add them to the context of the request"}
+		return false, &authz.Error{
+			Reason:  apierr.MissingContext,
+			Field:   "context",
+			Message: fmt.Sprintf("a condition is missing context parameters '%v'", missing),
+			Fix:     "add them to the context of the request",
+		}
 	}
 	return d == authz.Allowed, nil
 }
@@ -119,7 +126,10 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 		return nil, err
 	}
 	batch, err := s.service.BatchCheck(ctx, r.GetStoreId(), authz.BatchRequest{
-		Model: model, Queries: queries, ContextualEach: contextual, Consistency: consistency,
+		Model:          model,
+		Queries:        queries,
+		ContextualEach: contextual,
+		Consistency:    consistency,
 	})
 	if err != nil {
 		return nil, err

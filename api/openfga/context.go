@@ -39,8 +39,14 @@ func decodeContext(field string, context *structpb.Struct, isValid func(string) 
 		return nil, nil
 	}
 	if n := proto.Size(context); n > maxContextBytes {
-		return nil, &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitByteCount, Limit: maxContextBytes, Field: field,
-			Message: fmt.Sprintf("%s has %d bytes", field, n), Fix: fmt.Sprintf("the limit is %d", maxContextBytes)}
+		return nil, &authz.Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitByteCount,
+			Limit:   maxContextBytes,
+			Field:   field,
+			Message: fmt.Sprintf("%s has %d bytes", field, n),
+			Fix:     fmt.Sprintf("the limit is %d", maxContextBytes),
+		}
 	}
 	if err := checkValue(structpb.NewStructValue(context), 0, isValid); err != nil {
 		return nil, &authz.Error{Reason: apierr.InvalidContext, Field: field, Message: field + " " + err.Error(), Err: err}

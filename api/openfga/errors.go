@@ -204,8 +204,13 @@ func IsNegativeCycle(err error) bool {
 }
 
 func invalid(field, value, fix string) *authz.Error {
-	return &authz.Error{Reason: apierr.InvalidField, Field: field, Value: value,
-		Message: fmt.Sprintf("%s %q is not valid", field, guard.Truncate(value, guard.MaxQuoted)), Fix: fix}
+	return &authz.Error{
+		Reason:  apierr.InvalidField,
+		Field:   field,
+		Value:   value,
+		Message: fmt.Sprintf("%s %q is not valid", field, guard.Truncate(value, guard.MaxQuoted)),
+		Fix:     fix,
+	}
 }
 
 // Missing returns the error for a required field that a request does not have.
@@ -215,8 +220,14 @@ func Missing(field string) *authz.Error {
 
 // TooMany returns the error for a list with more items than its limit.
 func TooMany(field string, n, limit int) *authz.Error {
-	return &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount, Limit: int64(limit), Field: field,
-		Message: fmt.Sprintf("%s has %d items", field, n), Fix: fmt.Sprintf("send at most %d", limit)}
+	return &authz.Error{
+		Reason:  apierr.RequestTooLarge,
+		Detail:  apierr.LimitItemCount,
+		Limit:   int64(limit),
+		Field:   field,
+		Message: fmt.Sprintf("%s has %d items", field, n),
+		Fix:     fmt.Sprintf("send at most %d", limit),
+	}
 }
 
 // inItem marks e as an error about element i of a list, by prefixing its field name and message with

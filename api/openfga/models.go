@@ -29,9 +29,13 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 		return nil, fmt.Errorf("encode model: %w", err)
 	}
 	if len(original) > authz.MaxModelBytes {
-		return nil, &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitName("model_size"), Limit: authz.MaxModelBytes,
+		return nil, &authz.Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitName("model_size"),
+			Limit:   authz.MaxModelBytes,
 			Message: fmt.Sprintf("the model has %d bytes", len(original)),
-			Fix:     fmt.Sprintf("the limit is %d", authz.MaxModelBytes)}
+			Fix:     fmt.Sprintf("the limit is %d", authz.MaxModelBytes),
+		}
 	}
 	if err := authz.CheckModelObjects(codec.CountMessages(m, original)); err != nil {
 		return nil, err

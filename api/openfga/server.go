@@ -104,13 +104,17 @@ func Register(guarded *guard.Server, c Config) {
 		desc.Methods[i].Handler = withValidatorCode(desc.Methods[i].Handler)
 	}
 	impl := &server{
-		service: c.Service, listLimit: cmp.Or(c.ListLimit, DefaultListLimit),
-		batchLimit: cmp.Or(c.BatchLimit, DefaultBatchLimit), changesLimit: cmp.Or(c.ChangesLimit, DefaultChangesLimit),
+		service:      c.Service,
+		listLimit:    cmp.Or(c.ListLimit, DefaultListLimit),
+		batchLimit:   cmp.Or(c.BatchLimit, DefaultBatchLimit),
+		changesLimit: cmp.Or(c.ChangesLimit, DefaultChangesLimit),
 	}
 	guarded.Register(guard.Service{Desc: &desc, Impl: impl, Rules: rules, Status: Status, IDPlacement: guard.IDInHeader, MaxRequestBytes: maxRequestBytes})
 	guarded.Gateway(guard.Gateway{
-		Services: []string{desc.ServiceName}, Patterns: map[string]guard.Auth{"/stores": guard.AuthKey, "/stores/": guard.AuthKey},
-		Reject: WriteError, MaxRequestBytes: maxRequestBytes,
+		Services:        []string{desc.ServiceName},
+		Patterns:        map[string]guard.Auth{"/stores": guard.AuthKey, "/stores/": guard.AuthKey},
+		Reject:          WriteError,
+		MaxRequestBytes: maxRequestBytes,
 		Handler: func(conn grpc.ClientConnInterface) http.Handler {
 			mux := NewMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, guarded.GatewayCodec(fieldPolicy)))
 			_ = fga.RegisterOpenFGAServiceHandlerClient(context.Background(), mux, fga.NewOpenFGAServiceClient(conn)) // never fails

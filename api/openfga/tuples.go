@@ -101,7 +101,10 @@ func (s *server) Read(ctx context.Context, r *fga.ReadRequest) (*fga.ReadRespons
 		return nil, err
 	}
 	tuples, next, err := store.Read(ctx, authz.OpenFGAReadRequest{
-		Filter: filter, Mode: mode, Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize()),
+		Filter: filter,
+		Mode:   mode,
+		Token:  r.GetContinuationToken(),
+		Limit:  pageSizeOf(r.GetPageSize()),
 	})
 	if err != nil {
 		return nil, err

@@ -42,8 +42,11 @@ func startOf(c *v1.Consistency, cursor *v1.Cursor) (authz.Consistency, string, e
 // that SpiceDB issued, which a client may still hold after migrating to pemba.
 func pembaToken(t *v1.ZedToken) (string, error) {
 	if isSpiceDBToken(t.GetToken()) {
-		return "", &authz.Error{Reason: apierr.ClusterMismatch, Message: "the token was issued by SpiceDB, whose revisions pemba does not have",
-			Fix: "use a token from pemba; those from SpiceDB work only with at_least_as_fresh"}
+		return "", &authz.Error{
+			Reason:  apierr.ClusterMismatch,
+			Message: "the token was issued by SpiceDB, whose revisions pemba does not have",
+			Fix:     "use a token from pemba; those from SpiceDB work only with at_least_as_fresh",
+		}
 	}
 	return t.GetToken(), nil
 }

@@ -31,8 +31,12 @@ func (b *base) contextOf(s *structpb.Struct) (map[string]any, error) {
 		return nil, nil
 	}
 	if n := proto.Size(s); n > b.contextLimit {
-		return nil, &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitByteCount,
-			Message: fmt.Sprintf("the context has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", b.contextLimit)}
+		return nil, &authz.Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitByteCount,
+			Message: fmt.Sprintf("the context has %d bytes", n),
+			Fix:     fmt.Sprintf("the limit is %d", b.contextLimit),
+		}
 	}
 	if depthOf(structpb.NewStructValue(s)) > maxContextDepth {
 		return nil, invalid("context", "the context is nested too deeply", fmt.Sprintf("the limit is %d levels", maxContextDepth))
@@ -72,11 +76,17 @@ func jsonOf(s *structpb.Struct) string {
 func storedContextOf(field string, i int, t tuple.Tuple, s *structpb.Struct) (string, error) {
 	text := jsonOf(s)
 	if len(text) > tuple.MaxContextLen {
-		return "", &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitByteCount, Field: elementPath(field, i), Err: contextTooLong,
-			Message: fmt.Sprintf("the caveat's context has %d bytes", len(text)), Fix: fmt.Sprintf("the limit is %d", tuple.MaxContextLen),
+		return "", &authz.Error{
+			Reason:  apierr.RequestTooLarge,
+			Detail:  apierr.LimitByteCount,
+			Field:   elementPath(field, i),
+			Err:     contextTooLong,
+			Message: fmt.Sprintf("the caveat's context has %d bytes", len(text)),
+			Fix:     fmt.Sprintf("the limit is %d", tuple.MaxContextLen),
 			Metadata: map[string]string{
 				"relationship": t.Key().String(), "context_size": strconv.Itoa(len(text)), "max_allowed_size": strconv.Itoa(tuple.MaxContextLen),
-			}}
+			},
+		}
 	}
 	text, err := tuple.CanonicalContext([]byte(text))
 	if err != nil {

@@ -282,9 +282,13 @@ func invalidValue(field string, err error) error {
 // tooMany returns the error for a request that has too many elements. The noun is "update", "precondition",
 // "check" or "filter".
 func tooMany(r errorMapping, noun string, n, limit int) error {
-	e := &authz.Error{Reason: apierr.RequestTooLarge, Detail: apierr.LimitItemCount,
-		Message: fmt.Sprintf("the request has %d %ss", n, noun), Fix: fmt.Sprintf("send at most %d at a time", limit),
-		Metadata: map[string]string{noun + "_count": strconv.Itoa(n), "maximum_" + noun + "s_allowed": strconv.Itoa(limit)}}
+	e := &authz.Error{
+		Reason:   apierr.RequestTooLarge,
+		Detail:   apierr.LimitItemCount,
+		Message:  fmt.Sprintf("the request has %d %ss", n, noun),
+		Fix:      fmt.Sprintf("send at most %d at a time", limit),
+		Metadata: map[string]string{noun + "_count": strconv.Itoa(n), "maximum_" + noun + "s_allowed": strconv.Itoa(limit)},
+	}
 	return withMapping(e, r)
 }
 

@@ -16,8 +16,11 @@ import (
 func (s *permissionServer) ExpandPermissionTree(ctx context.Context, r *v1.ExpandPermissionTreeRequest) (reply *v1.ExpandPermissionTreeResponse, err error) {
 	tenantName := s.begin(ctx)
 	request := authz.ExpandRequest{
-		Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
-		Depth: maxLevels, KeepUsersets: true, MaxNodes: authz.MaxExpandNodes,
+		Object:       objectOf(r.GetResource()),
+		Permission:   r.GetPermission(),
+		Depth:        maxLevels,
+		KeepUsersets: true,
+		MaxNodes:     authz.MaxExpandNodes,
 	}
 	request.Consistency, err = consistencyOf(r.GetConsistency())
 	if err != nil {
@@ -123,9 +126,13 @@ func (x *expander) add(owner *authz.Tree, level int, node *v1.PermissionRelation
 	x.bytesLeft -= proto.Size(node) + nesting
 	switch {
 	case level > maxLevels:
-		x.err = &authz.Error{Reason: apierr.QueryLimitExceeded, Detail: apierr.LimitDepth, Metadata: map[string]string{"limit": strconv.Itoa(maxLevels)},
-			Message: fmt.Sprintf("the tree has a cycle or more than %d levels at %s", maxLevels, usersetOf(owner)),
-			Fix:     `expand that separately, or use "pemba why OBJECT PERMISSION"`}
+		x.err = &authz.Error{
+			Reason:   apierr.QueryLimitExceeded,
+			Detail:   apierr.LimitDepth,
+			Metadata: map[string]string{"limit": strconv.Itoa(maxLevels)},
+			Message:  fmt.Sprintf("the tree has a cycle or more than %d levels at %s", maxLevels, usersetOf(owner)),
+			Fix:      `expand that separately, or use "pemba why OBJECT PERMISSION"`,
+		}
 	case x.bytesLeft < 0:
 		x.err = responseTooLarge("the tree", "use LookupSubjects, or expand its parts")
 	}

@@ -23,9 +23,10 @@ func registerHTTP(server *guard.Server, services []string) {
 	isStream := map[string]bool{}
 	codec := server.GatewayCodec(guard.FieldPolicy{IsStrict: changesData})
 	server.Gateway(guard.Gateway{
-		Services: services, Patterns: map[string]guard.Auth{"/v1/": guard.AuthKey},
-		Handler: func(conn grpc.ClientConnInterface) http.Handler { return newGateway(conn, codec) },
-		Reject:  func(w http.ResponseWriter, r *http.Request, e *authz.Error) { reject(w, codec, e, isStream[r.Pattern]) },
+		Services: services,
+		Patterns: map[string]guard.Auth{"/v1/": guard.AuthKey},
+		Handler:  func(conn grpc.ClientConnInterface) http.Handler { return newGateway(conn, codec) },
+		Reject:   func(w http.ResponseWriter, r *http.Request, e *authz.Error) { reject(w, codec, e, isStream[r.Pattern]) },
 	})
 	for _, m := range server.Methods() {
 		isStream[m.Route] = m.IsStream && !m.ClientStreams

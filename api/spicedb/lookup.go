@@ -41,8 +41,11 @@ func eachListed(stream grpc.ServerStream, list *authz.List, use func(authz.Liste
 func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream grpc.ServerStreamingServer[v1.LookupResourcesResponse]) (err error) {
 	tenantName := s.begin(stream.Context())
 	request := authz.ListObjectsRequest{
-		Type: r.GetResourceObjectType(), Permission: r.GetPermission(),
-		Subject: subjectOf(r.GetSubject()), Limit: int(r.GetOptionalLimit()), Include: authz.IncludeAll,
+		Type:       r.GetResourceObjectType(),
+		Permission: r.GetPermission(),
+		Subject:    subjectOf(r.GetSubject()),
+		Limit:      int(r.GetOptionalLimit()),
+		Include:    authz.IncludeAll,
 	}
 	request.Context, err = s.contextOf(r.GetContext())
 	if err != nil {
@@ -118,8 +121,11 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSubjectsRequest) (list *authz.List, err error) {
 	tenantName := s.begin(stream.Context())
 	request := authz.ListSubjectsRequest{
-		Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
-		Type: r.GetSubjectObjectType(), Relation: r.GetOptionalSubjectRelation(), Include: authz.IncludeAll,
+		Object:     objectOf(r.GetResource()),
+		Permission: r.GetPermission(),
+		Type:       r.GetSubjectObjectType(),
+		Relation:   r.GetOptionalSubjectRelation(),
+		Include:    authz.IncludeAll,
 	}
 	if r.GetOptionalConcreteLimit() != 0 {
 		return nil, unimplemented("the limit of LookupSubjects", "omit it, and cancel the call when you have enough")
@@ -147,8 +153,13 @@ func subjectResponse(token string, s *v1.ResolvedSubject, excluded []*v1.Resolve
 		ids = append(ids, e.GetSubjectObjectId())
 	}
 	return &v1.LookupSubjectsResponse{
-		LookedUpAt: &v1.ZedToken{Token: token}, Subject: s, ExcludedSubjects: excluded,
+		LookedUpAt:       &v1.ZedToken{Token: token},
+		Subject:          s,
+		ExcludedSubjects: excluded,
 		//nolint:staticcheck // deprecated, but older clients read these fields
-		SubjectObjectId: s.GetSubjectObjectId(), Permissionship: s.GetPermissionship(), PartialCaveatInfo: s.GetPartialCaveatInfo(), ExcludedSubjectIds: ids,
+		SubjectObjectId:    s.GetSubjectObjectId(),
+		Permissionship:     s.GetPermissionship(),
+		PartialCaveatInfo:  s.GetPartialCaveatInfo(),
+		ExcludedSubjectIds: ids,
 	}
 }

@@ -56,8 +56,12 @@ var traceResults = [...]v1.CheckDebugTrace_Permissionship{
 // limits allow.
 func (t *tracer) trace(s *authz.Step, level int) *v1.CheckDebugTrace {
 	out := &v1.CheckDebugTrace{
-		Resource: protoObject(s.Object), Permission: s.Relation, PermissionType: v1.CheckDebugTrace_PERMISSION_TYPE_RELATION,
-		Subject: t.subject, Result: traceResults[s.Outcome], Resolution: &v1.CheckDebugTrace_WasCachedResult{},
+		Resource:       protoObject(s.Object),
+		Permission:     s.Relation,
+		PermissionType: v1.CheckDebugTrace_PERMISSION_TYPE_RELATION,
+		Subject:        t.subject,
+		Result:         traceResults[s.Outcome],
+		Resolution:     &v1.CheckDebugTrace_WasCachedResult{},
 	}
 	if t.schema.Definition(s.Object.Type).Relation(s.Relation).IsPermission() {
 		out.PermissionType = v1.CheckDebugTrace_PERMISSION_TYPE_PERMISSION

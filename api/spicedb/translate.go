@@ -78,8 +78,13 @@ func elementPath(field string, i int) string { return field + "[" + strconv.Itoa
 func filterOf(field string, p *v1.RelationshipFilter) (tuple.Filter, error) {
 	subject := p.GetOptionalSubjectFilter()
 	f := tuple.Filter{
-		Type: p.GetResourceType(), ID: p.GetOptionalResourceId(), IDPrefix: p.GetOptionalResourceIdPrefix(), Relation: p.GetOptionalRelation(),
-		SubjectType: subject.GetSubjectType(), SubjectID: subject.GetOptionalSubjectId(), SubjectRelation: subject.GetOptionalRelation().GetRelation(),
+		Type:            p.GetResourceType(),
+		ID:              p.GetOptionalResourceId(),
+		IDPrefix:        p.GetOptionalResourceIdPrefix(),
+		Relation:        p.GetOptionalRelation(),
+		SubjectType:     subject.GetSubjectType(),
+		SubjectID:       subject.GetOptionalSubjectId(),
+		SubjectRelation: subject.GetOptionalRelation().GetRelation(),
 	}
 	// A relation filter with an empty name selects only subjects that have no relation.
 	if subject.GetOptionalRelation() != nil && f.SubjectRelation == "" {

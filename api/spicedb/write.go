@@ -145,8 +145,11 @@ func withFilter(e *authz.Error, prefix string, f tuple.Filter) *authz.Error {
 func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.DeleteRelationshipsRequest) (_ *v1.DeleteRelationshipsResponse, err error) {
 	tenantName := s.begin(ctx)
 	request := authz.DeleteMatchingRequest{
-		AllowBroadFilter: true, CountsUnexpired: true, Metadata: jsonOf(r.GetOptionalTransactionMetadata()),
-		Limit: uint64(r.GetOptionalLimit()), Strict: !r.GetOptionalAllowPartialDeletions(),
+		AllowBroadFilter: true,
+		CountsUnexpired:  true,
+		Metadata:         jsonOf(r.GetOptionalTransactionMetadata()),
+		Limit:            uint64(r.GetOptionalLimit()),
+		Strict:           !r.GetOptionalAllowPartialDeletions(),
 	}
 	if r.GetOptionalCursor().GetToken() != "" {
 		return nil, unimplemented("the cursor of DeleteRelationships", "retry the request without it until the deletion is complete")
@@ -176,8 +179,9 @@ func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.Delete
 		return nil, withPrecondition(err, request.Preconditions)
 	}
 	reply := &v1.DeleteRelationshipsResponse{
-		DeletedAt: &v1.ZedToken{Token: last.Token}, RelationshipsDeletedCount: last.Deleted,
-		DeletionProgress: v1.DeleteRelationshipsResponse_DELETION_PROGRESS_PARTIAL,
+		DeletedAt:                 &v1.ZedToken{Token: last.Token},
+		RelationshipsDeletedCount: last.Deleted,
+		DeletionProgress:          v1.DeleteRelationshipsResponse_DELETION_PROGRESS_PARTIAL,
 	}
 	if last.Complete {
 		reply.DeletionProgress = v1.DeleteRelationshipsResponse_DELETION_PROGRESS_COMPLETE

@@ -17,8 +17,11 @@ import (
 // tuples and the consistency.
 func Request(m *pb.GetRowFilterRequest) authz.RowFilterRequest {
 	r := authz.RowFilterRequest{
-		Type: m.GetType(), Permission: m.GetPermission(), ContextualRelations: m.GetContextualRelations(),
-		Columns: m.GetColumns(), MaxValues: int(m.GetMaxValues()),
+		Type:                m.GetType(),
+		Permission:          m.GetPermission(),
+		ContextualRelations: m.GetContextualRelations(),
+		Columns:             m.GetColumns(),
+		MaxValues:           int(m.GetMaxValues()),
 	}
 	if within := m.GetWithin(); within != nil {
 		r.Within = &graph.ColumnValues{Column: within.GetColumn(), IDs: within.GetIds()}
@@ -29,8 +32,12 @@ func Request(m *pb.GetRowFilterRequest) authz.RowFilterRequest {
 // Response translates f to protobuf. The result shares its ID slices with f.
 func Response(f *authz.RowFilter) *pb.GetRowFilterResponse {
 	return &pb.GetRowFilterResponse{
-		Filter: node(f.Predicate), Fallback: f.Fallback != "", Message: f.Fallback, MissingContext: f.Missing,
-		ConsistencyToken: f.Token, DecisionTime: timestamppb.New(time.Unix(0, f.Time)),
+		Filter:           node(f.Predicate),
+		Fallback:         f.Fallback != "",
+		Message:          f.Fallback,
+		MissingContext:   f.Missing,
+		ConsistencyToken: f.Token,
+		DecisionTime:     timestamppb.New(time.Unix(0, f.Time)),
 	}
 }
 

@@ -32,8 +32,12 @@ func (c *fgaClient) Check(q bench.Query) func(context.Context) (bool, error) {
 // ListObjects uses the streaming call, because the server limits the results of the unary call.
 func (c *fgaClient) ListObjects(q bench.Query) func(context.Context, func(string)) error {
 	request := &fga.StreamedListObjectsRequest{
-		StoreId: c.store, AuthorizationModelId: c.model, Type: q.Object.Type, Relation: q.Permission,
-		User: q.Subject.String(), Consistency: c.level,
+		StoreId:              c.store,
+		AuthorizationModelId: c.model,
+		Type:                 q.Object.Type,
+		Relation:             q.Permission,
+		User:                 q.Subject.String(),
+		Consistency:          c.level,
 	}
 	return func(ctx context.Context, yield func(string)) error {
 		stream, err := c.api.StreamedListObjects(ctx, request)
@@ -50,8 +54,12 @@ func (c *fgaClient) ListObjects(q bench.Query) func(context.Context, func(string
 
 func (c *fgaClient) ListSubjects(q bench.Query) func(context.Context, func(string)) error {
 	request := &fga.ListUsersRequest{
-		StoreId: c.store, AuthorizationModelId: c.model, Relation: q.Permission, Consistency: c.level,
-		Object: &fga.Object{Type: q.Object.Type, Id: q.Object.ID}, UserFilters: []*fga.UserTypeFilter{{Type: q.Subject.Type}},
+		StoreId:              c.store,
+		AuthorizationModelId: c.model,
+		Relation:             q.Permission,
+		Consistency:          c.level,
+		Object:               &fga.Object{Type: q.Object.Type, Id: q.Object.ID},
+		UserFilters:          []*fga.UserTypeFilter{{Type: q.Subject.Type}},
 	}
 	return func(ctx context.Context, yield func(string)) error {
 		response, err := c.api.ListUsers(ctx, request)

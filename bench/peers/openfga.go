@@ -67,7 +67,9 @@ func (s *openFGA) create(ctx context.Context, source string) error {
 	}
 	s.store = store.GetId()
 	model, err := client.WriteAuthorizationModel(ctx, &fga.WriteAuthorizationModelRequest{
-		StoreId: s.store, SchemaVersion: "1.1", TypeDefinitions: types,
+		StoreId:         s.store,
+		SchemaVersion:   "1.1",
+		TypeDefinitions: types,
 	})
 	if err != nil {
 		return fmt.Errorf("write the model: %w", err)

@@ -105,8 +105,13 @@ func (c *pembaClient) Check(q bench.Query) func(context.Context) (bool, error) {
 func (c *pembaClient) ListObjects(q bench.Query) func(context.Context, func(string)) error {
 	one := q.Request(c.tenant)
 	request := &pb.ListObjectsRequest{
-		Tenant: c.tenant, Type: q.Object.Type, Permission: q.Permission, Subject: one.Subject, Consistency: c.level,
-		IncludeConditional: true, IncludeErrors: true,
+		Tenant:             c.tenant,
+		Type:               q.Object.Type,
+		Permission:         q.Permission,
+		Subject:            one.Subject,
+		Consistency:        c.level,
+		IncludeConditional: true,
+		IncludeErrors:      true,
 	}
 	return func(ctx context.Context, yield func(string)) error {
 		stream, err := c.permissions.ListObjects(ctx, request)
@@ -120,8 +125,13 @@ func (c *pembaClient) ListObjects(q bench.Query) func(context.Context, func(stri
 func (c *pembaClient) ListSubjects(q bench.Query) func(context.Context, func(string)) error {
 	one := q.Request(c.tenant)
 	request := &pb.ListSubjectsRequest{
-		Tenant: c.tenant, Object: one.Object, Permission: q.Permission, SubjectType: q.Subject.Type, Consistency: c.level,
-		IncludeConditional: true, IncludeErrors: true,
+		Tenant:             c.tenant,
+		Object:             one.Object,
+		Permission:         q.Permission,
+		SubjectType:        q.Subject.Type,
+		Consistency:        c.level,
+		IncludeConditional: true,
+		IncludeErrors:      true,
 	}
 	return func(ctx context.Context, yield func(string)) error {
 		stream, err := c.permissions.ListSubjects(ctx, request)

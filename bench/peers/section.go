@@ -57,12 +57,18 @@ var sections = []section{
 	{"failover", "Leader failover", commands(
 		command{"--nodes 3 --kill-leader --consistency latest --rate 1000", []quoted{{"slowest", bench.Check, slowest, "the slowest check of the run"}}})},
 	{"in-process", "Evaluator latency", goBenchmark{
-		flags: "-bench ^BenchmarkIAM$/Uniform/Strings", unit: "p50-ns", toMicros: 1e-3,
-		figure: "time", meaning: "median evaluation time per check, without the cache or gRPC",
+		flags:    "-bench ^BenchmarkIAM$/Uniform/Strings",
+		unit:     "p50-ns",
+		toMicros: 1e-3,
+		figure:   "time",
+		meaning:  "median evaluation time per check, without the cache or gRPC",
 	}.measure},
 	{"replica", "In-process replica", goBenchmark{
-		flags: "-bench ^BenchmarkEmbedded$/check -benchtime 3x", unit: "local-cpu-µs", toMicros: 1,
-		figure: "cpu", meaning: "CPU time per check in `replica`",
+		flags:    "-bench ^BenchmarkEmbedded$/check -benchtime 3x",
+		unit:     "local-cpu-µs",
+		toMicros: 1,
+		figure:   "cpu",
+		meaning:  "CPU time per check in `replica`",
 	}.measure},
 	{"edge", "Edge nodes", measureEdge},
 	{"clients", "TypeScript and Python clients", measureClients},

@@ -59,7 +59,10 @@ func permitted(p v1.CheckPermissionResponse_Permissionship) (bool, error) {
 
 func (c *spiceClient) Check(q bench.Query) func(context.Context) (bool, error) {
 	request := &v1.CheckPermissionRequest{
-		Consistency: c.level, Resource: spiceObject(q.Object), Permission: q.Permission, Subject: spiceSubject(q.Subject),
+		Consistency: c.level,
+		Resource:    spiceObject(q.Object),
+		Permission:  q.Permission,
+		Subject:     spiceSubject(q.Subject),
 	}
 	return func(ctx context.Context) (bool, error) {
 		response, err := c.permissions.CheckPermission(ctx, request)
@@ -80,7 +83,10 @@ func requireAllowed(id string, p v1.LookupPermissionship) error {
 
 func (c *spiceClient) ListObjects(q bench.Query) func(context.Context, func(string)) error {
 	request := &v1.LookupResourcesRequest{
-		Consistency: c.level, ResourceObjectType: q.Object.Type, Permission: q.Permission, Subject: spiceSubject(q.Subject),
+		Consistency:        c.level,
+		ResourceObjectType: q.Object.Type,
+		Permission:         q.Permission,
+		Subject:            spiceSubject(q.Subject),
 	}
 	return func(ctx context.Context, yield func(string)) error {
 		stream, err := c.permissions.LookupResources(ctx, request)
@@ -96,7 +102,10 @@ func (c *spiceClient) ListObjects(q bench.Query) func(context.Context, func(stri
 
 func (c *spiceClient) ListSubjects(q bench.Query) func(context.Context, func(string)) error {
 	request := &v1.LookupSubjectsRequest{
-		Consistency: c.level, Resource: spiceObject(q.Object), Permission: q.Permission, SubjectObjectType: q.Subject.Type,
+		Consistency:       c.level,
+		Resource:          spiceObject(q.Object),
+		Permission:        q.Permission,
+		SubjectObjectType: q.Subject.Type,
 	}
 	return func(ctx context.Context, yield func(string)) error {
 		stream, err := c.permissions.LookupSubjects(ctx, request)

@@ -98,8 +98,9 @@ func (s *spiceDB) remove(ctx context.Context) error {
 	for _, typ := range s.types {
 		for more := true; more; {
 			response, err := client.DeleteRelationships(ctx, &v1.DeleteRelationshipsRequest{
-				RelationshipFilter: &v1.RelationshipFilter{ResourceType: typ},
-				OptionalLimit:      1000, OptionalAllowPartialDeletions: true,
+				RelationshipFilter:            &v1.RelationshipFilter{ResourceType: typ},
+				OptionalLimit:                 1000,
+				OptionalAllowPartialDeletions: true,
 			})
 			if err != nil {
 				return fmt.Errorf("delete the tuples of %s: %w", typ, err)

@@ -41,7 +41,9 @@ func measureEtcd(ctx context.Context, p *publisher, s *results.Section) error {
 			ratio := formatShare(ours.ratio(theirs))
 			table += fmt.Sprintf("| %d | %d | %s | %s | %s |\n", size.nodes, r.Callers, ours.cell(), theirs.cell(), ratio)
 			s.Figures = append(s.Figures, results.Figure{
-				Name: fmt.Sprint(size.prefix, "ratio-", r.Callers), Value: ratio, Meaning: fmt.Sprintf("throughput relative to etcd (%s, %s)", r.point, size.phrase),
+				Name:    fmt.Sprint(size.prefix, "ratio-", r.Callers),
+				Value:   ratio,
+				Meaning: fmt.Sprintf("throughput relative to etcd (%s, %s)", r.point, size.phrase),
 			})
 		}
 	}

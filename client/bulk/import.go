@@ -69,8 +69,12 @@ func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) 
 	}
 	var sent sentBatches
 	imported, err := client.InternalOf(p.client).Import(ctx, client.ImportRequest{
-		Tenant: p.config.Tenant, ID: id, Resume: config.Resume, Restoring: config.Restoring,
-		AllowOlderModels: p.config.AllowOlderModels, AllowEpochExpiry: p.config.AllowEpochExpiry,
+		Tenant:           p.config.Tenant,
+		ID:               id,
+		Resume:           config.Resume,
+		Restoring:        config.Restoring,
+		AllowOlderModels: p.config.AllowOlderModels,
+		AllowEpochExpiry: p.config.AllowEpochExpiry,
 		Batches: func(ctx context.Context, skip uint64) iter.Seq2[[]tuple.Tuple, error] {
 			return p.importBatches(ctx, skip, &sent)
 		},

@@ -55,7 +55,10 @@ type orderedUpdate struct {
 func (p *Plan) requestOrder(ctx context.Context, batch []Update) (safeOrder, error) {
 	calls := client.InternalOf(p.client)
 	request := &pb.OrderUpdatesRequest{
-		Tenant: calls.Tenant(p.config.Tenant), Updates: updateMessages(batch), Schema: p.config.Schema, AllowOlderModels: p.config.AllowOlderModels,
+		Tenant:           calls.Tenant(p.config.Tenant),
+		Updates:          updateMessages(batch),
+		Schema:           p.config.Schema,
+		AllowOlderModels: p.config.AllowOlderModels,
 	}
 	reply := new(pb.OrderUpdatesResponse)
 	if err := calls.Query(ctx, pb.TupleService_OrderUpdates_FullMethodName, request, reply); err != nil {

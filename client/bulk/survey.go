@@ -63,8 +63,9 @@ type summary struct {
 // newSurvey reads all updates from source. It uses config to decide whether they fit in one write.
 func newSurvey(source Source, config Config) (*survey, error) {
 	s := &survey{
-		summary: summary{isAtomic: true, counts: map[updateKind]uint64{}, last: map[string]bool{}},
-		shapes:  map[shape]bool{}, conditional: map[uint64]uint64{},
+		summary:     summary{isAtomic: true, counts: map[updateKind]uint64{}, last: map[string]bool{}},
+		shapes:      map[shape]bool{},
+		conditional: map[uint64]uint64{},
 	}
 	now := time.Now()
 	for u, err := range source {
@@ -99,11 +100,15 @@ func newSurvey(source Source, config Config) (*survey, error) {
 
 // epochExpiryError returns the same reason as the server does for a tuple that expires in 1970.
 func epochExpiryError(u Update) error {
-	return &BatchError{Batch: []Update{u}, Err: &client.Error{
-		Code: codes.InvalidArgument, Reason: client.ReasonInvalidField,
-		Message: fmt.Sprintf("the expiry of %q is in 1970, so it was probably computed with the wrong time unit", u.Tuple.Key()),
-		Fix:     "correct the time; only to restore a tuple that was stored with this expiry, use --allow-epoch-expiry or set AllowEpochExpiry",
-	}}
+	return &BatchError{
+		Batch: []Update{u},
+		Err: &client.Error{
+			Code:    codes.InvalidArgument,
+			Reason:  client.ReasonInvalidField,
+			Message: fmt.Sprintf("the expiry of %q is in 1970, so it was probably computed with the wrong time unit", u.Tuple.Key()),
+			Fix:     "correct the time; only to restore a tuple that was stored with this expiry, use --allow-epoch-expiry or set AllowEpochExpiry",
+		},
+	}
 }
 
 // sample adds u to the samples if it is the first update of its kind. While there are fewer than maxShapes
@@ -112,8 +117,12 @@ func (s *survey) sample(u Update) {
 	t := u.Tuple
 	kind := kindOf(u)
 	key := shape{
-		updateKind: kind, subjectType: t.Subject.Type, subjectRelation: t.Subject.Relation, caveat: t.Caveat,
-		isWildcard: t.Subject.IsWildcard(), expires: !t.ExpireTime.IsZero(),
+		updateKind:      kind,
+		subjectType:     t.Subject.Type,
+		subjectRelation: t.Subject.Relation,
+		caveat:          t.Caveat,
+		isWildcard:      t.Subject.IsWildcard(),
+		expires:         !t.ExpireTime.IsZero(),
 	}
 	if !s.shapes[key] && (len(s.shapes) < maxShapes || s.counts[kind] == 1) {
 		s.shapes[key] = true

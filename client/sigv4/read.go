@@ -71,8 +71,12 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 		return nil, errors.New("the credential of the signature is for another day than X-Amz-Date")
 	}
 	out := &iamv1.Signature{
-		AccessKeyId: scope[0], SessionToken: s.token, Signature: s.signature,
-		SignTime: timestamppb.New(signedAt), Region: scope[2], Service: scope[3],
+		AccessKeyId:  scope[0],
+		SessionToken: s.token,
+		Signature:    s.signature,
+		SignTime:     timestamppb.New(signedAt),
+		Region:       scope[2],
+		Service:      scope[3],
 	}
 	if s.expiresIn != 0 {
 		out.ValidDuration = &durationpb.Duration{Seconds: s.expiresIn}
@@ -165,11 +169,12 @@ func parseHeaderSignature(h http.Header, fields string) (*signatureFields, error
 	}
 	var r fieldReader
 	s := &signatureFields{
-		credential: r.required(given, "Credential"), signature: r.required(given, "Signature"),
-		headers: strings.Split(r.required(given, "SignedHeaders"), ";"),
-		date:    r.required(url.Values(h), "X-Amz-Date"),
-		token:   r.optional(url.Values(h), "X-Amz-Security-Token"),
-		body:    r.optional(url.Values(h), "X-Amz-Content-Sha256"),
+		credential: r.required(given, "Credential"),
+		signature:  r.required(given, "Signature"),
+		headers:    strings.Split(r.required(given, "SignedHeaders"), ";"),
+		date:       r.required(url.Values(h), "X-Amz-Date"),
+		token:      r.optional(url.Values(h), "X-Amz-Security-Token"),
+		body:       r.optional(url.Values(h), "X-Amz-Content-Sha256"),
 	}
 	return s, r.err
 }
@@ -177,11 +182,12 @@ func parseHeaderSignature(h http.Header, fields string) (*signatureFields, error
 func parseURLSignature(h http.Header, query url.Values) (*signatureFields, error) {
 	var r fieldReader
 	s := &signatureFields{
-		credential: r.required(query, "X-Amz-Credential"), signature: r.required(query, "X-Amz-Signature"),
-		headers: strings.Split(r.required(query, "X-Amz-SignedHeaders"), ";"),
-		date:    r.required(query, "X-Amz-Date"),
-		token:   r.optional(query, "X-Amz-Security-Token"),
-		body:    cmp.Or(r.optional(query, "X-Amz-Content-Sha256"), r.optional(url.Values(h), "X-Amz-Content-Sha256")),
+		credential: r.required(query, "X-Amz-Credential"),
+		signature:  r.required(query, "X-Amz-Signature"),
+		headers:    strings.Split(r.required(query, "X-Amz-SignedHeaders"), ";"),
+		date:       r.required(query, "X-Amz-Date"),
+		token:      r.optional(query, "X-Amz-Security-Token"),
+		body:       cmp.Or(r.optional(query, "X-Amz-Content-Sha256"), r.optional(url.Values(h), "X-Amz-Content-Sha256")),
 	}
 	if got := r.required(query, "X-Amz-Algorithm"); r.err == nil && got != algorithm {
 		return nil, errors.New("X-Amz-Algorithm must be " + algorithm)

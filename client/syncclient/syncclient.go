@@ -56,14 +56,22 @@ type Query struct{ HasRelation, HasCaveat, HasExpiration bool }
 // an error with client.ReasonUnknownOutcome, register again.
 func (c Client) Register(ctx context.Context, r RegisterRequest) (client.SyncFence, error) {
 	request := &pb.RegisterSyncRequest{
-		Tenant: c.calls.Tenant(r.Tenant), Name: r.Name, Source: r.Source, AllowNewSource: r.AllowNewSource, IfUnchangedSince: r.IfUnchangedSince,
+		Tenant:           c.calls.Tenant(r.Tenant),
+		Name:             r.Name,
+		Source:           r.Source,
+		AllowNewSource:   r.AllowNewSource,
+		IfUnchangedSince: r.IfUnchangedSince,
 	}
 	for _, shape := range r.Shapes {
 		request.Shapes = append(request.Shapes, shape.String())
 	}
 	for shape, q := range r.Queries {
-		request.Queries = append(request.Queries, &pb.SyncQuery{Shape: shape.String(), HasRelation: q.HasRelation, HasCaveat: q.HasCaveat,
-			HasExpiration: q.HasExpiration})
+		request.Queries = append(request.Queries, &pb.SyncQuery{
+			Shape:         shape.String(),
+			HasRelation:   q.HasRelation,
+			HasCaveat:     q.HasCaveat,
+			HasExpiration: q.HasExpiration,
+		})
 	}
 	if r.MaxAge != 0 {
 		request.MaxAge = durationpb.New(r.MaxAge)
@@ -93,7 +101,8 @@ type Report struct {
 func (c Client) Report(ctx context.Context, r Report) error {
 	request := &pb.ReportSyncRequest{
 		Tenant:    c.calls.Tenant(r.Tenant),
-		SyncFence: &pb.SyncFence{Name: r.Fence.Name, RegistrationId: r.Fence.RegistrationID, Sequence: r.Fence.Sequence}, Faults: r.Faults,
+		SyncFence: &pb.SyncFence{Name: r.Fence.Name, RegistrationId: r.Fence.RegistrationID, Sequence: r.Fence.Sequence},
+		Faults:    r.Faults,
 	}
 	if !r.CaughtUpTime.IsZero() {
 		request.CaughtUpTime = timestamppb.New(r.CaughtUpTime)
@@ -140,10 +149,16 @@ func (c Client) List(ctx context.Context, tenant string) (syncs []Sync, token st
 			queries[q.GetShape()] = Query{HasRelation: q.GetHasRelation(), HasCaveat: q.GetHasCaveat(), HasExpiration: q.GetHasExpiration()}
 		}
 		syncs = append(syncs, Sync{
-			Fence:  client.SyncFence{Name: s.GetName(), RegistrationID: s.GetRegistrationId(), Sequence: s.GetSequence()},
-			Shapes: s.GetShapes(), Source: s.GetSource(), IsReleased: s.GetReleased(),
-			ReleasedShapes: s.GetReleasedShapes(), Queries: queries, MaxAge: s.GetMaxAge().AsDuration(),
-			Age: s.GetAge().AsDuration(), IsLagging: s.GetLagging(), Faults: s.GetFaults(),
+			Fence:          client.SyncFence{Name: s.GetName(), RegistrationID: s.GetRegistrationId(), Sequence: s.GetSequence()},
+			Shapes:         s.GetShapes(),
+			Source:         s.GetSource(),
+			IsReleased:     s.GetReleased(),
+			ReleasedShapes: s.GetReleasedShapes(),
+			Queries:        queries,
+			MaxAge:         s.GetMaxAge().AsDuration(),
+			Age:            s.GetAge().AsDuration(),
+			IsLagging:      s.GetLagging(),
+			Faults:         s.GetFaults(),
 		})
 	}
 	return syncs, reply.GetConsistencyToken(), nil

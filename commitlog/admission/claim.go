@@ -53,10 +53,17 @@ func ClaimOf(c *store.Command, data []byte) Claim {
 		return Claim{}
 	}
 	claim := Claim{
-		owner: c.Owner(), tenant: c.Tenant, data: data,
-		growth: c.Growth(), limit: c.Limit, compiledSize: c.CompiledSize,
-		actor: c.Actor, maxTenants: c.MaxTenants,
-		mayRevoke: c.OnlyRevokes(), mayUseReserve: c.Revokes && c.AddsData(), hasAllowance: c.IsPrepaid && !c.Revokes,
+		owner:         c.Owner(),
+		tenant:        c.Tenant,
+		data:          data,
+		growth:        c.Growth(),
+		limit:         c.Limit,
+		compiledSize:  c.CompiledSize,
+		actor:         c.Actor,
+		maxTenants:    c.MaxTenants,
+		mayRevoke:     c.OnlyRevokes(),
+		mayUseReserve: c.Revokes && c.AddsData(),
+		hasAllowance:  c.IsPrepaid && !c.Revokes,
 	}
 	if claim.hasAllowance {
 		// The command is not charged to its owner's limit.

@@ -201,7 +201,8 @@ func (l *Ledger) takeMemory(c *Claim, revokes bool) error {
 
 func memoryFull(what string) error {
 	return &commitlog.StoreFullError{
-		Message: "the memory is almost full: " + what, Fix: "delete data, whose space is free once it has left the history, or raise --memory-limit",
+		Message: "the memory is almost full: " + what,
+		Fix:     "delete data, whose space is free once it has left the history, or raise --memory-limit",
 	}
 }
 

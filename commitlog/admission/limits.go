@@ -92,8 +92,9 @@ func (c *Claim) requireSize(size, maxSize int64) error {
 		uses += fmt.Sprintf(", of which the compiled schema takes %d KiB", c.compiledSize>>10)
 	}
 	return &commitlog.StoreFullError{
-		IsLimit: true, Message: fmt.Sprintf("%s, and this write would exceed its limit of %d KiB", uses, c.limit>>10),
-		Fix: "delete data, whose space is free once it has left the history",
+		IsLimit: true,
+		Message: fmt.Sprintf("%s, and this write would exceed its limit of %d KiB", uses, c.limit>>10),
+		Fix:     "delete data, whose space is free once it has left the history",
 	}
 }
 

@@ -156,8 +156,12 @@ func (q query) restrict(all, column string, keys []string) []statement {
 
 func decodeRow(values [][]byte) Row {
 	return Row{
-		Object: string(values[0]), Relation: string(values[1]), Subject: string(values[2]),
-		Caveat: string(values[3]), Context: string(values[4]), Expires: decodeExpiry(values[5]),
+		Object:   string(values[0]),
+		Relation: string(values[1]),
+		Subject:  string(values[2]),
+		Caveat:   string(values[3]),
+		Context:  string(values[4]),
+		Expires:  decodeExpiry(values[5]),
 	}
 }
 

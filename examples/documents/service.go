@@ -69,7 +69,8 @@ func (s *service) create(w http.ResponseWriter, r *http.Request) {
 	id := strings.ToLower(rand.Text())
 	folder := iamclient.Folder(r.PathValue("folder"))
 	_, err = iamv1.NewAdminServiceClient(s.pemba.Conn()).RegisterResource(r.Context(), &iamv1.RegisterResourceRequest{
-		Resource: &iamv1.Resource{Kind: kind, Id: id}, Parent: &iamv1.Resource{Kind: folder.Kind, Id: folder.ID},
+		Resource: &iamv1.Resource{Kind: kind, Id: id},
+		Parent:   &iamv1.Resource{Kind: folder.Kind, Id: folder.ID},
 	})
 	if err != nil {
 		fail(w, err)

@@ -72,7 +72,10 @@ func (i *iamClient) authorize(ctx context.Context, token, permission string, pat
 // pemba checks that this service may register groups and that the user may use the account.
 func (i *iamClient) register(ctx context.Context, id, folderID, accountID, userToken string) error {
 	_, err := i.admin.RegisterResource(ctx, &iamv1.RegisterResourceRequest{
-		Resource: message(groupResource(id)), Parent: message(iamclient.Folder(folderID)), ServiceAccountId: accountID, UserIamToken: userToken,
+		Resource:         message(groupResource(id)),
+		Parent:           message(iamclient.Folder(folderID)),
+		ServiceAccountId: accountID,
+		UserIamToken:     userToken,
 	})
 	return registrationError(err)
 }
@@ -81,8 +84,10 @@ func (i *iamClient) register(ctx context.Context, id, folderID, accountID, userT
 // the user may use that account.
 func (i *iamClient) changeAccount(ctx context.Context, id, accountID, userToken string) error {
 	_, err := i.admin.UpdateResource(ctx, &iamv1.UpdateResourceRequest{
-		Resource: message(groupResource(id)), ServiceAccountId: accountID, UserIamToken: userToken,
-		UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"service_account_id"}},
+		Resource:         message(groupResource(id)),
+		ServiceAccountId: accountID,
+		UserIamToken:     userToken,
+		UpdateMask:       &fieldmaskpb.FieldMask{Paths: []string{"service_account_id"}},
 	})
 	return registrationError(err)
 }

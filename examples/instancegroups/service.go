@@ -37,8 +37,10 @@ type service struct {
 
 func newService(ctx context.Context, pemba *iamClient) *service {
 	return &service{
-		iam: pemba, cloud: &cloud{iam: pemba, machines: map[string]*machine{}, targets: map[string][]string{}},
-		operations: &operations{ctx: ctx, iam: pemba, all: map[string]*groupOperation{}}, groups: map[string]*group{},
+		iam:        pemba,
+		cloud:      &cloud{iam: pemba, machines: map[string]*machine{}, targets: map[string][]string{}},
+		operations: &operations{ctx: ctx, iam: pemba, all: map[string]*groupOperation{}},
+		groups:     map[string]*group{},
 	}
 }
 
@@ -116,10 +118,20 @@ func (s *service) Create(ctx context.Context, r *instancegroup.CreateInstanceGro
 		return nil, err
 	}
 	spec := &instancegroup.InstanceGroup{
-		Id: uuid.NewString(), FolderId: r.GetFolderId(), CreatedAt: timestamppb.Now(), Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels(),
-		InstanceTemplate: r.GetInstanceTemplate(), ScalePolicy: r.GetScalePolicy(), DeployPolicy: r.GetDeployPolicy(), AllocationPolicy: r.GetAllocationPolicy(),
-		LoadBalancerSpec: r.GetLoadBalancerSpec(), ApplicationLoadBalancerSpec: r.GetApplicationLoadBalancerSpec(),
-		ServiceAccountId: r.GetServiceAccountId(), Status: instancegroup.InstanceGroup_STARTING,
+		Id:                          uuid.NewString(),
+		FolderId:                    r.GetFolderId(),
+		CreatedAt:                   timestamppb.Now(),
+		Name:                        r.GetName(),
+		Description:                 r.GetDescription(),
+		Labels:                      r.GetLabels(),
+		InstanceTemplate:            r.GetInstanceTemplate(),
+		ScalePolicy:                 r.GetScalePolicy(),
+		DeployPolicy:                r.GetDeployPolicy(),
+		AllocationPolicy:            r.GetAllocationPolicy(),
+		LoadBalancerSpec:            r.GetLoadBalancerSpec(),
+		ApplicationLoadBalancerSpec: r.GetApplicationLoadBalancerSpec(),
+		ServiceAccountId:            r.GetServiceAccountId(),
+		Status:                      instancegroup.InstanceGroup_STARTING,
 	}
 	if err := validateSpec(spec); err != nil {
 		return nil, err

@@ -27,10 +27,13 @@ type service struct {
 type note struct{ id, notebook, text string }
 
 func newService(pemba *client.Client) http.Handler {
-	s := &service{pemba: pemba, notes: map[string]note{
-		"packing": {"packing", "trip", "tent, stove, map\n"},
-		"gift":    {"gift", "trip", "a new headlamp for Ben\n"},
-	}}
+	s := &service{
+		pemba: pemba,
+		notes: map[string]note{
+			"packing": {"packing", "trip", "tent, stove, map\n"},
+			"gift":    {"gift", "trip", "a new headlamp for Ben\n"},
+		},
+	}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /notes", s.list)
 	mux.Handle("GET /notes/{id}", s.require("note", "view", s.show))
@@ -157,8 +160,10 @@ const pageSize = 50
 // visibleNotes returns a page of the notes that the user may view, starting after the given ID.
 func (s *service) visibleNotes(ctx context.Context, user tuple.Subject, after string) (page []note, hasMore bool, err error) {
 	filter, err := s.pemba.RowFilter(ctx, client.RowFilterRequest{
-		Type: "note", Permission: "view", Subject: user,
-		Columns: client.Columns{"id": {Type: client.TextColumn}, "notebook@notebook": {Type: client.TextColumn}},
+		Type:       "note",
+		Permission: "view",
+		Subject:    user,
+		Columns:    client.Columns{"id": {Type: client.TextColumn}, "notebook@notebook": {Type: client.TextColumn}},
 	})
 	if err != nil {
 		return nil, false, err

@@ -257,7 +257,13 @@ func (e *evaluator) listSide(side int, key atomKey, typ string, yield func(id st
 		return true
 	}
 	cost, err := s.graph.ListSubjects(e.ctx, e.view, &graph.SubjectsQuery{
-		Object: key.object, Permission: key.name, Type: typ, Overrides: s.overrides, Now: e.Now, Limits: e.Limits, Scheduler: e,
+		Object:     key.object,
+		Permission: key.name,
+		Type:       typ,
+		Overrides:  s.overrides,
+		Now:        e.Now,
+		Limits:     e.Limits,
+		Scheduler:  e,
 	}, func(l graph.Listed) bool {
 		var o graph.Outcome
 		o, ok = e.outcomeOf(l.Decision, l.Err)

@@ -58,8 +58,11 @@ func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Query) err
 		if kinds := m.changedKinds(member, isChangedCaveat); len(kinds) > 0 {
 			m.addChangedTuples(member, nil, func(t tuple.Tuple) bool {
 				return kinds[kind{
-					typ: t.Subject.Type, relation: t.Subject.Relation, caveat: t.Caveat,
-					isWildcard: t.Subject.IsWildcard(), isExpiring: !t.ExpireTime.IsZero(),
+					typ:        t.Subject.Type,
+					relation:   t.Subject.Relation,
+					caveat:     t.Caveat,
+					isWildcard: t.Subject.IsWildcard(),
+					isExpiring: !t.ExpireTime.IsZero(),
 				}]
 			})
 		}

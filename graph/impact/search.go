@@ -79,8 +79,11 @@ type group struct {
 
 func newSearch(c *comparison, out *Permission, yield func(struct{}) bool) *search {
 	return &search{
-		evaluator: evaluator{comparison: c, yield: yield}, out: out,
-		dependents: map[Member][]edge{}, atoms: map[atomKey]*atom{}, bySource: map[tuple.Subject]*group{},
+		evaluator:  evaluator{comparison: c, yield: yield},
+		out:        out,
+		dependents: map[Member][]edge{},
+		atoms:      map[atomKey]*atom{},
+		bySource:   map[tuple.Subject]*group{},
 		// The seed is fixed, so that the same query always returns the same examples.
 		random: rand.New(rand.NewPCG(0, 0)),
 	}

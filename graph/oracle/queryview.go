@@ -54,8 +54,12 @@ type fact struct {
 }
 
 func newQueryView(w *World, q *graph.Query) *queryView {
-	s := &queryView{relations: map[string]map[string]*schema.Relation{}, facts: map[Atom][]fact{},
-		subjects: map[tuple.Subject]bool{}, types: map[string]bool{}}
+	s := &queryView{
+		relations: map[string]map[string]*schema.Relation{},
+		facts:     map[Atom][]fact{},
+		subjects:  map[tuple.Subject]bool{},
+		types:     map[string]bool{},
+	}
 	for _, d := range w.Schema.Definitions {
 		s.relations[d.Name] = map[string]*schema.Relation{}
 		for _, r := range d.Relations {

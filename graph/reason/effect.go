@@ -56,8 +56,17 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 		timeLimit = max(time.Until(s.end), 1)
 	}
 	result, err := impact.Compare(s.ctx, s.view, &impact.Query{
-		Old: s.graph, New: s.graph, Tuples: changes, Now: q.Now, Limits: q.Limits, Scheduler: q.Scheduler,
-		Time: timeLimit, Reads: max(s.budget, 1), Examples: maxExamples, Relation: queried, Subject: subject,
+		Old:       s.graph,
+		New:       s.graph,
+		Tuples:    changes,
+		Now:       q.Now,
+		Limits:    q.Limits,
+		Scheduler: q.Scheduler,
+		Time:      timeLimit,
+		Reads:     max(s.budget, 1),
+		Examples:  maxExamples,
+		Relation:  queried,
+		Subject:   subject,
 		// Add one, because the queried object may be counted too.
 		Objects: maxObjects + 1,
 		Include: func(a impact.Access) bool {

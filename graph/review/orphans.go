@@ -49,7 +49,14 @@ func FindOrphans(ctx context.Context, g *graph.Graph, v store.View, q *Query, le
 		return false
 	}
 	result, err := impact.Compare(limited, v, &impact.Query{
-		Old: g, New: g, Tuples: q.Overrides, Now: q.Now, Limits: q.Limits, Scheduler: q.Scheduler, Examples: 1, Include: examine,
+		Old:       g,
+		New:       g,
+		Tuples:    q.Overrides,
+		Now:       q.Now,
+		Limits:    q.Limits,
+		Scheduler: q.Scheduler,
+		Examples:  1,
+		Include:   examine,
 	})
 	err = cmp.Or(stopErr, err)
 	isAtLimit := errors.As(err, new(*graph.LimitError)) || (limited.Err() != nil && ctx.Err() == nil)

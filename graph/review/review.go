@@ -293,7 +293,13 @@ func (b *builder) addAllPaths(ctx context.Context, rows []Row) (n int, err error
 func (b *builder) listObjects(ctx context.Context, p Permission, subject tuple.Subject, use func(Row) error) error {
 	var useErr error
 	_, err := b.graph.ListObjects(ctx, b.view, &graph.ObjectsQuery{
-		Type: p.Type, Permission: p.Name, Subjects: []tuple.Subject{subject}, Overrides: b.Overrides, Now: b.Now, Limits: b.Limits, Scheduler: b.Scheduler,
+		Type:       p.Type,
+		Permission: p.Name,
+		Subjects:   []tuple.Subject{subject},
+		Overrides:  b.Overrides,
+		Now:        b.Now,
+		Limits:     b.Limits,
+		Scheduler:  b.Scheduler,
 	}, func(l graph.Listed) bool {
 		useErr = use(newRow(subject, p.Name, tuple.Object{Type: p.Type, ID: l.ID}, l))
 		return useErr == nil
@@ -311,8 +317,15 @@ func (b *builder) listSubjects(ctx context.Context, p Permission, object tuple.S
 		}
 		var useErr error
 		_, err := b.graph.ListSubjects(ctx, b.view, &graph.SubjectsQuery{
-			Object: object.Object(), Permission: p.Name, Type: typ, Exceptions: true,
-			Overrides: b.Overrides, Shared: b.overrides, Now: b.Now, Limits: b.Limits, Scheduler: b.Scheduler,
+			Object:     object.Object(),
+			Permission: p.Name,
+			Type:       typ,
+			Exceptions: true,
+			Overrides:  b.Overrides,
+			Shared:     b.overrides,
+			Now:        b.Now,
+			Limits:     b.Limits,
+			Scheduler:  b.Scheduler,
 		}, func(l graph.Listed) bool {
 			useErr = use(newRow(tuple.Subject{Type: typ, ID: l.ID}, p.Name, object.Object(), l))
 			return useErr == nil
@@ -365,8 +378,14 @@ func (b *builder) checkOf(subject tuple.Subject, permission string, object tuple
 		subject.ID = unnamedID
 	}
 	return &graph.Query{
-		Object: object, Permission: permission, Subjects: []tuple.Subject{subject},
-		Overrides: b.Overrides, Shared: b.overrides, Now: b.Now, Limits: b.Limits, Scheduler: b.Scheduler,
+		Object:     object,
+		Permission: permission,
+		Subjects:   []tuple.Subject{subject},
+		Overrides:  b.Overrides,
+		Shared:     b.overrides,
+		Now:        b.Now,
+		Limits:     b.Limits,
+		Scheduler:  b.Scheduler,
 	}
 }
 

@@ -39,8 +39,12 @@ func (ev *evaluator) check(ctx context.Context, q tuple.Key, caveatContext map[s
 
 func (ev *evaluator) query(q tuple.Key, caveatContext map[string]any) *graph.Query {
 	return &graph.Query{
-		Object: q.Object, Permission: q.Relation, Subjects: []tuple.Subject{q.Subject},
-		Context: caveatContext, Now: ev.now, Scheduler: ev.scheduler,
+		Object:     q.Object,
+		Permission: q.Relation,
+		Subjects:   []tuple.Subject{q.Subject},
+		Context:    caveatContext,
+		Now:        ev.now,
+		Scheduler:  ev.scheduler,
 	}
 }
 

@@ -40,7 +40,9 @@ func (c *Client) Authenticate(ctx context.Context, token string) (*Caller, error
 		return nil, ErrUnauthenticated
 	}
 	reply, err := c.access.Authenticate(ctx, &pb.AuthenticateRequest{
-		IamToken: token, OrganizationId: c.config.OrganizationID, Consistency: consistencyMessage(c.config.Consistency),
+		IamToken:       token,
+		OrganizationId: c.config.OrganizationID,
+		Consistency:    consistencyMessage(c.config.Consistency),
 	})
 	if err != nil {
 		return nil, accessError("authenticate", err)
@@ -81,7 +83,9 @@ func (c *Client) Authorize(ctx context.Context, r AuthorizeRequest) (AuthorizeRe
 		r.Consistency = c.config.Consistency
 	}
 	request := &pb.AuthorizeRequest{
-		Identity: &pb.AuthorizeRequest_IamToken{IamToken: r.IAMToken}, Permission: r.Permission, Consistency: consistencyMessage(r.Consistency),
+		Identity:    &pb.AuthorizeRequest_IamToken{IamToken: r.IAMToken},
+		Permission:  r.Permission,
+		Consistency: consistencyMessage(r.Consistency),
 	}
 	for _, resource := range r.ResourcePath {
 		if !utf8.ValidString(resource.ID) {

@@ -67,17 +67,26 @@ var (
 // These are the kinds that a file can declare.
 var (
 	Organization = &Kind{
-		Section: "organizations", Noun: "organization", Resource: iam.OrganizationKind, HasBindings: true,
-		Fields:   []Field{{Name: "title", Empty: ""}, description, labels, quotas},
-		Children: []*Kind{User, Federation, Role, Cloud, Group},
-		Update:   "organization-manager.organizations.update",
+		Section:     "organizations",
+		Noun:        "organization",
+		Resource:    iam.OrganizationKind,
+		HasBindings: true,
+		Fields:      []Field{{Name: "title", Empty: ""}, description, labels, quotas},
+		Children:    []*Kind{User, Federation, Role, Cloud, Group},
+		Update:      "organization-manager.organizations.update",
 	}
 	User = &Kind{
-		Section: "users", Noun: "user", IsList: true, OnParent: true,
-		Create: "organization-manager.users.create", Delete: "organization-manager.users.delete",
+		Section:  "users",
+		Noun:     "user",
+		IsList:   true,
+		OnParent: true,
+		Create:   "organization-manager.users.create",
+		Delete:   "organization-manager.users.delete",
 	}
 	Federation = &Kind{
-		Section: "federations", Noun: "federation", Resource: iam.FederationKind,
+		Section:  "federations",
+		Noun:     "federation",
+		Resource: iam.FederationKind,
 		Fields: []Field{
 			description,
 			labels,
@@ -93,41 +102,74 @@ var (
 			{Name: "max_login_age", Empty: ""},
 		},
 		Children: []*Kind{FederatedUser},
-		Create:   "organization-manager.federations.create", Update: "organization-manager.federations.update", Delete: "organization-manager.federations.delete",
+		Create:   "organization-manager.federations.create",
+		Update:   "organization-manager.federations.update",
+		Delete:   "organization-manager.federations.delete",
 	}
 	FederatedUser = &Kind{
-		Section: "users", Noun: "federated user", IsList: true, OnParent: true,
-		Create: "organization-manager.federations.addUserAccounts", Delete: "organization-manager.federations.deleteUserAccounts",
+		Section:  "users",
+		Noun:     "federated user",
+		IsList:   true,
+		OnParent: true,
+		Create:   "organization-manager.federations.addUserAccounts",
+		Delete:   "organization-manager.federations.deleteUserAccounts",
 	}
 	Role = &Kind{
-		Section: "roles", Noun: "role", OnParent: true,
-		Fields: []Field{description, {Name: "permissions", Empty: []string(nil), Required: true, AnyOrder: true}},
-		Create: "iam.roles.create", Update: "iam.roles.update", Delete: "iam.roles.delete",
+		Section:  "roles",
+		Noun:     "role",
+		OnParent: true,
+		Fields:   []Field{description, {Name: "permissions", Empty: []string(nil), Required: true, AnyOrder: true}},
+		Create:   "iam.roles.create",
+		Update:   "iam.roles.update",
+		Delete:   "iam.roles.delete",
 	}
 	Group = &Kind{
-		Section: "groups", Noun: "group", Resource: iam.GroupKind, HasBindings: true,
-		Fields: []Field{description, labels},
-		Create: "organization-manager.groups.create", Update: "organization-manager.groups.update", Delete: "organization-manager.groups.delete",
+		Section:     "groups",
+		Noun:        "group",
+		Resource:    iam.GroupKind,
+		HasBindings: true,
+		Fields:      []Field{description, labels},
+		Create:      "organization-manager.groups.create",
+		Update:      "organization-manager.groups.update",
+		Delete:      "organization-manager.groups.delete",
 	}
 	Cloud = &Kind{
-		Section: "clouds", Noun: "cloud", Resource: iam.CloudKind, HasBindings: true,
-		Fields:   []Field{description, labels, quotas},
-		Children: []*Kind{Folder},
-		Create:   "resource-manager.clouds.create", Update: "resource-manager.clouds.update", Delete: "resource-manager.clouds.delete",
+		Section:     "clouds",
+		Noun:        "cloud",
+		Resource:    iam.CloudKind,
+		HasBindings: true,
+		Fields:      []Field{description, labels, quotas},
+		Children:    []*Kind{Folder},
+		Create:      "resource-manager.clouds.create",
+		Update:      "resource-manager.clouds.update",
+		Delete:      "resource-manager.clouds.delete",
 	}
 	Folder = &Kind{
-		Section: "folders", Noun: "folder", Resource: iam.FolderKind, HasBindings: true,
-		Fields:   []Field{description, labels},
-		Children: []*Kind{Account, WorkloadFederation},
-		Create:   "resource-manager.folders.create", Update: "resource-manager.folders.update", Delete: "resource-manager.folders.delete",
+		Section:     "folders",
+		Noun:        "folder",
+		Resource:    iam.FolderKind,
+		HasBindings: true,
+		Fields:      []Field{description, labels},
+		Children:    []*Kind{Account, WorkloadFederation},
+		Create:      "resource-manager.folders.create",
+		Update:      "resource-manager.folders.update",
+		Delete:      "resource-manager.folders.delete",
 	}
 	Account = &Kind{
-		Section: "service_accounts", Noun: "service account", Resource: iam.ServiceAccountKind, HasBindings: true,
-		Fields: []Field{description, labels, {Name: "expires_at", Empty: ""}},
-		Create: "iam.serviceAccounts.create", Update: "iam.serviceAccounts.update", Delete: "iam.serviceAccounts.delete",
+		Section:     "service_accounts",
+		Noun:        "service account",
+		Resource:    iam.ServiceAccountKind,
+		HasBindings: true,
+		Fields:      []Field{description, labels, {Name: "expires_at", Empty: ""}},
+		Create:      "iam.serviceAccounts.create",
+		Update:      "iam.serviceAccounts.update",
+		Delete:      "iam.serviceAccounts.delete",
 	}
 	WorkloadFederation = &Kind{
-		Section: "workload_federations", Noun: "workload identity federation", Resource: iam.WorkloadFederationKind, HasBindings: true,
+		Section:     "workload_federations",
+		Noun:        "workload identity federation",
+		Resource:    iam.WorkloadFederationKind,
+		HasBindings: true,
 		Fields: []Field{
 			description,
 			labels,
@@ -136,19 +178,23 @@ var (
 			{Name: "audiences", Empty: []string(nil), Required: true, AnyOrder: true},
 			{Name: "disabled", Empty: false},
 		},
-		Create: "iam.workloadIdentityFederations.create", Update: "iam.workloadIdentityFederations.update", Delete: "iam.workloadIdentityFederations.delete",
+		Create: "iam.workloadIdentityFederations.create",
+		Update: "iam.workloadIdentityFederations.update",
+		Delete: "iam.workloadIdentityFederations.delete",
 	}
 
 	// Service, ServiceKind and ServiceRole are the kinds that make up a catalog.Service. Only operators may
 	// change entries of these kinds.
 	Service     = &Kind{Section: "services", Noun: "service", Children: []*Kind{ServiceKind, ServiceRole}}
 	ServiceKind = &Kind{
-		Section: "kinds", Noun: "kind",
-		Fields: []Field{{Name: "plural", Empty: ""}, {Name: "parents", Empty: []string(nil), AnyOrder: true}, {Name: "actions", Empty: map[string]string(nil)}},
+		Section: "kinds",
+		Noun:    "kind",
+		Fields:  []Field{{Name: "plural", Empty: ""}, {Name: "parents", Empty: []string(nil), AnyOrder: true}, {Name: "actions", Empty: map[string]string(nil)}},
 	}
 	ServiceRole = &Kind{
-		Section: "roles", Noun: "role",
-		Fields: []Field{description, {Name: "includes", Empty: []string(nil), AnyOrder: true}, {Name: "permissions", Empty: []string(nil), AnyOrder: true}},
+		Section: "roles",
+		Noun:    "role",
+		Fields:  []Field{description, {Name: "includes", Empty: []string(nil), AnyOrder: true}, {Name: "permissions", Empty: []string(nil), AnyOrder: true}},
 	}
 )
 

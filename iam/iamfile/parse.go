@@ -131,8 +131,11 @@ func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
 	}
 	p.keys(n, func(key, value *yaml.Node) {
 		d := &Declaration{
-			Kind: k, Position: Position{p.file, key.Line}, Path: strings.Split(key.Value, "/"),
-			Fields: Fields{}, Children: map[*Kind][]*Declaration{},
+			Kind:     k,
+			Position: Position{p.file, key.Line},
+			Path:     strings.Split(key.Value, "/"),
+			Fields:   Fields{},
+			Children: map[*Kind][]*Declaration{},
 		}
 		if len(d.Path) != parts {
 			forms := []string{"NAME", "ORGANIZATION/NAME", "ORGANIZATION/CLOUD/NAME"}

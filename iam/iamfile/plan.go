@@ -83,8 +83,12 @@ type planner struct {
 // MissingPermissions if the caller may not read the declared data or make the changes.
 func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options) (*Plan, error) {
 	p := &planner{
-		tree: newTree(server), Options: o, serverCatalog: o.Catalog,
-		referenced: map[*Node]Position{}, owners: map[*Node]map[string]bool{}, granted: map[*Node]map[*Node]bool{},
+		tree:          newTree(server),
+		Options:       o,
+		serverCatalog: o.Catalog,
+		referenced:    map[*Node]Position{},
+		owners:        map[*Node]map[string]bool{},
+		granted:       map[*Node]map[*Node]bool{},
 	}
 	serviceRemovals := p.changeServices(ctx, files)
 	if len(p.errs) > 0 {

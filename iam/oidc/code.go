@@ -54,8 +54,12 @@ func (v *Verifier) Redeem(ctx context.Context, issuer string, client Client, cod
 	if code.Issuer != issuer && (code.Issuer != "" || m.SendsIssuer) {
 		return "", "", fmt.Errorf("the code is from issuer %q, expected %q", code.Issuer, issuer)
 	}
-	config := oauth2.Config{ClientID: client.ID, ClientSecret: client.Secret, RedirectURL: code.RedirectURI,
-		Endpoint: oauth2.Endpoint{TokenURL: m.TokenURL, AuthStyle: oauth2.AuthStyleInParams}}
+	config := oauth2.Config{
+		ClientID:     client.ID,
+		ClientSecret: client.Secret,
+		RedirectURL:  code.RedirectURI,
+		Endpoint:     oauth2.Endpoint{TokenURL: m.TokenURL, AuthStyle: oauth2.AuthStyleInParams},
+	}
 	// An issuer that lists no methods supports client_secret_basic (OpenID Connect Discovery 1.0, 3).
 	if client.Secret != "" && (m.AuthMethods == nil || slices.Contains(m.AuthMethods, "client_secret_basic")) {
 		config.Endpoint.AuthStyle = oauth2.AuthStyleInHeader

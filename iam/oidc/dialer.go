@@ -29,9 +29,12 @@ const (
 // The client for a TrustedIssuer connects to any address, and uses HTTPS_PROXY. It never sends plain HTTP
 // through a proxy, which could replace the keys.
 func newClient(allowed []string, isTrusted bool) *http.Client {
-	public := &net.Dialer{Timeout: fetchTimeout, Control: func(_, address string, _ syscall.RawConn) error {
-		return requirePublic(address)
-	}}
+	public := &net.Dialer{
+		Timeout: fetchTimeout,
+		Control: func(_, address string, _ syscall.RawConn) error {
+			return requirePublic(address)
+		},
+	}
 	unrestricted := &net.Dialer{Timeout: fetchTimeout}
 	return &http.Client{
 		Timeout: fetchTimeout,
@@ -52,8 +55,11 @@ func newClient(allowed []string, isTrusted bool) *http.Client {
 				}
 				return public.DialContext(ctx, network, address)
 			},
-			ForceAttemptHTTP2: true, MaxIdleConnsPerHost: 1, IdleConnTimeout: fetchTimeout,
-			TLSHandshakeTimeout: fetchTimeout, MaxResponseHeaderBytes: 64 << 10,
+			ForceAttemptHTTP2:      true,
+			MaxIdleConnsPerHost:    1,
+			IdleConnTimeout:        fetchTimeout,
+			TLSHandshakeTimeout:    fetchTimeout,
+			MaxResponseHeaderBytes: 64 << 10,
 		},
 		CheckRedirect: func(r *http.Request, via []*http.Request) error {
 			if len(via) > maxRedirects {

@@ -124,7 +124,10 @@ func Start(c *client.Client, config Config) *Follower {
 func newFollower(c *client.Client, config Config) *Follower {
 	config.Log = cmp.Or(config.Log, slog.New(slog.DiscardHandler)).With("tenant", config.Tenant)
 	return &Follower{
-		client: c, failFast: client.InternalOf(c).WithFailFast(true), config: config, readIndexes: readIndexes{wanted: make(chan struct{}, 1)},
+		client:      c,
+		failFast:    client.InternalOf(c).WithFailFast(true),
+		config:      config,
+		readIndexes: readIndexes{wanted: make(chan struct{}, 1)},
 	}
 }
 

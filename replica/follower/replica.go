@@ -184,8 +184,11 @@ func (c *Replica) RequireFresh() error {
 	if c.LastContact() <= limit {
 		return nil
 	}
-	return &authz.Error{Reason: apierr.NodeStale, Fix: "ask the cluster, or try again later",
-		Message: fmt.Sprintf("the copy of this tenant has not been confirmed by the cluster for more than %v", limit)}
+	return &authz.Error{
+		Reason:  apierr.NodeStale,
+		Fix:     "ask the cluster, or try again later",
+		Message: fmt.Sprintf("the copy of this tenant has not been confirmed by the cluster for more than %v", limit),
+	}
 }
 
 // Wait implements commitlog.Source. It blocks until the replica has applied rev.

@@ -37,8 +37,9 @@ func RequireShape(s *schema.Schema, shape tuple.Shape) error {
 		return nil
 	}
 	example := tuple.Tuple{
-		Object: tuple.Object{Type: shape.Type, ID: "ID"}, Relation: shape.Relation,
-		Subject: tuple.Subject{Type: shape.SubjectType, ID: "ID", Relation: shape.SubjectRelation},
+		Object:   tuple.Object{Type: shape.Type, ID: "ID"},
+		Relation: shape.Relation,
+		Subject:  tuple.Subject{Type: shape.SubjectType, ID: "ID", Relation: shape.SubjectRelation},
 	}
 	if shape.IsWildcard {
 		example.Subject.ID = tuple.Wildcard

@@ -98,8 +98,14 @@ func Start(c Config) (*Node, error) {
 	}
 	for tenant, permissions := range c.Tenants {
 		n.followers[tenant] = follower.Start(conn, follower.Config{
-			Tenant: tenant, Permissions: permissions, Version: c.Version, MaxStaleness: c.MaxStaleness, Retention: c.Retention,
-			Memory: memory, Symbols: n.empty.Symbols(), Log: c.Log,
+			Tenant:       tenant,
+			Permissions:  permissions,
+			Version:      c.Version,
+			MaxStaleness: c.MaxStaleness,
+			Retention:    c.Retention,
+			Memory:       memory,
+			Symbols:      n.empty.Symbols(),
+			Log:          c.Log,
 		})
 	}
 	return n, nil
@@ -199,8 +205,14 @@ func (n *Node) HasLeader() bool {
 // Health describes the node.
 func (n *Node) Health() commitlog.Health {
 	h := commitlog.Health{
-		NodeID: n.config.NodeID, State: commitlog.StateDisconnected, Ready: n.Ready(), LastContact: n.LastContact(), Level: store.FeatureLevel,
-		Memory: commitlog.MemoryUse{Limit: n.config.MemoryLimit}, Alarms: n.alarms.Active(), AlarmsRaised: n.alarms.TimesRaised(),
+		NodeID:       n.config.NodeID,
+		State:        commitlog.StateDisconnected,
+		Ready:        n.Ready(),
+		LastContact:  n.LastContact(),
+		Level:        store.FeatureLevel,
+		Memory:       commitlog.MemoryUse{Limit: n.config.MemoryLimit},
+		Alarms:       n.alarms.Active(),
+		AlarmsRaised: n.alarms.TimesRaised(),
 	}
 	if n.HasLeader() {
 		h.State = commitlog.StateConnected
@@ -215,7 +227,14 @@ func (n *Node) Health() commitlog.Health {
 func (n *Node) Nodes(context.Context) []commitlog.NodeStatus {
 	h := n.Health()
 	return []commitlog.NodeStatus{{
-		ID: h.NodeID, State: h.State, Version: n.config.Version, Level: h.Level, Ready: h.Ready, LastContact: h.LastContact, Memory: h.Memory, Alarms: h.Alarms,
+		ID:          h.NodeID,
+		State:       h.State,
+		Version:     n.config.Version,
+		Level:       h.Level,
+		Ready:       h.Ready,
+		LastContact: h.LastContact,
+		Memory:      h.Memory,
+		Alarms:      h.Alarms,
 	}}
 }
 

@@ -56,8 +56,10 @@ func openBucket(location string, o Options) (*bucket, error) {
 		return nil, fmt.Errorf("S3 endpoint %q: expected a URL without a path, for example https://s3.example.com", endpoint)
 	}
 	client, err := minio.New(u.Host, &minio.Options{
-		Secure: u.Scheme == "https", Transport: b.transport(), MaxRetries: s3Attempts,
-		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
+		Secure:     u.Scheme == "https",
+		Transport:  b.transport(),
+		MaxRetries: s3Attempts,
+		Region:     cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
 		Creds: credentials.NewChainCredentials([]credentials.Provider{
 			&credentials.EnvAWS{}, &credentials.FileAWSCredentials{},
 			&credentials.IAM{Client: &http.Client{Timeout: metadataTimeout}},
@@ -137,7 +139,8 @@ func (b *bucket) Create(ctx context.Context, name string, write func(io.Writer) 
 	}()
 	// A size of -1 tells minio-go that the length is not known in advance.
 	_, err := b.core.Client.PutObject(ctx, b.name, b.prefix+name, out, -1, minio.PutObjectOptions{
-		PartSize: partSize, ContentType: "application/octet-stream",
+		PartSize:    partSize,
+		ContentType: "application/octet-stream",
 	})
 	_ = out.CloseWithError(errUploadEnded)
 	if writeErr := <-written; writeErr != nil && !errors.Is(writeErr, errUploadEnded) {

@@ -54,17 +54,23 @@ func (p *Proxy) Intercept(handle func(http.ResponseWriter, *http.Request) (isHan
 // client's HTTP version.
 func (p *Proxy) forwardRequest(w http.ResponseWriter, r *http.Request, index int) {
 	transport := &http.Transport{
-		Protocols: new(http.Protocols), DisableKeepAlives: true, DisableCompression: true,
-		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return p.dial(ctx, addr) },
+		Protocols:          new(http.Protocols),
+		DisableKeepAlives:  true,
+		DisableCompression: true,
+		DialContext:        func(ctx context.Context, _, addr string) (net.Conn, error) { return p.dial(ctx, addr) },
 	}
 	transport.Protocols.SetHTTP1(r.ProtoMajor == 1)
 	transport.Protocols.SetUnencryptedHTTP2(r.ProtoMajor == 2)
 	// Without full duplex, an early response would close the request body while the transport is still
 	// reading it.
 	_ = http.NewResponseController(w).EnableFullDuplex()
-	proxy := httputil.ReverseProxy{Transport: transport, ErrorLog: log.New(io.Discard, "", 0), Rewrite: func(r *httputil.ProxyRequest) {
-		r.Out.URL.Scheme = "http"
-		p.locked(func() { r.Out.URL.Host = p.targets[index%len(p.targets)] })
-	}}
+	proxy := httputil.ReverseProxy{
+		Transport: transport,
+		ErrorLog:  log.New(io.Discard, "", 0),
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme = "http"
+			p.locked(func() { r.Out.URL.Host = p.targets[index%len(p.targets)] })
+		},
+	}
 	proxy.ServeHTTP(w, r)
 }

@@ -95,7 +95,10 @@ func ModelOf(t testing.TB, store, text string) *fga.WriteAuthorizationModelReque
 	m, err := transformer.TransformDSLToProto("model\n  schema 1.1\n" + text)
 	harness.NoError(t, err)
 	return &fga.WriteAuthorizationModelRequest{
-		StoreId: store, SchemaVersion: m.GetSchemaVersion(), TypeDefinitions: m.GetTypeDefinitions(), Conditions: m.GetConditions(),
+		StoreId:         store,
+		SchemaVersion:   m.GetSchemaVersion(),
+		TypeDefinitions: m.GetTypeDefinitions(),
+		Conditions:      m.GetConditions(),
 	}
 }
 

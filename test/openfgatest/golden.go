@@ -45,8 +45,9 @@ import (
 func RunGolden(t *testing.T, dir string) {
 	datadriven.Walk(t, dir, func(t *testing.T, path string) {
 		config := server.Config{
-			OpenFGAListLimit: 4, PublicURL: "https://pemba.example.com/authz",
-			KeysFile: KeysFile(t, "admin scopes=all", "checker scopes=check", "acme scopes=check tenants=acme"),
+			OpenFGAListLimit: 4,
+			PublicURL:        "https://pemba.example.com/authz",
+			KeysFile:         KeysFile(t, "admin scopes=all", "checker scopes=check", "acme scopes=check tenants=acme"),
 		}
 		overHTTP, _ := Open(t, config)
 		overGRPC, _ := Open(t, config)

@@ -159,7 +159,10 @@ func (w *World) shareMaskBits() {
 	for id := store.ShapeID(1); id < end; id++ {
 		sh := scratch.Shape(id)
 		lastID := symbols.InternShape(store.Shape{
-			Type: copySymbol(sh.Type), Relation: copySymbol(sh.Relation), SubjectType: copySymbol(sh.SubjectType), SubjectRelation: copySymbol(sh.SubjectRelation),
+			Type:            copySymbol(sh.Type),
+			Relation:        copySymbol(sh.Relation),
+			SubjectType:     copySymbol(sh.SubjectType),
+			SubjectRelation: copySymbol(sh.SubjectRelation),
 		})
 		for ; lastID%bits > limit && lastID%bits < bits-1; n++ {
 			lastID = addFiller(symbols, n)

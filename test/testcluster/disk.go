@@ -72,9 +72,17 @@ func (s *snapshots) Create(version raft.SnapshotVersion, index, term uint64, c r
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.serial++
-	return &sink{store: s, meta: raft.SnapshotMeta{
-		Version: version, ID: fmt.Sprintf("%d-%d-%d", term, index, s.serial), Index: index, Term: term, Configuration: c, ConfigurationIndex: ci,
-	}}, nil
+	return &sink{
+		store: s,
+		meta: raft.SnapshotMeta{
+			Version:            version,
+			ID:                 fmt.Sprintf("%d-%d-%d", term, index, s.serial),
+			Index:              index,
+			Term:               term,
+			Configuration:      c,
+			ConfigurationIndex: ci,
+		},
+	}, nil
 }
 
 func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {

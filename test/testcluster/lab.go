@@ -37,8 +37,10 @@ type Lab struct {
 // New returns a lab without nodes.
 func New() *Lab {
 	return &Lab{
-		services: map[string]*cluster.Service{}, transports: map[string]*raft.InmemTransport{}, disks: map[string]*disk{},
-		cuts: map[string]bool{},
+		services:   map[string]*cluster.Service{},
+		transports: map[string]*raft.InmemTransport{},
+		disks:      map[string]*disk{},
+		cuts:       map[string]bool{},
 	}
 }
 

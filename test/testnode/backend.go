@@ -40,7 +40,12 @@ func OpenBackend(t testing.TB, c cluster.Config) Backend {
 	}
 	storage := NewStorage(t)
 	node, err := pglog.Open(harness.Context(t), pglog.Config{
-		URL: storage.DatabaseURL, EvictImmediately: storage.EvictImmediately, NodeID: "n1", Now: c.Now, HistoryRetention: c.HistoryRetention, Log: harness.Discard,
+		URL:              storage.DatabaseURL,
+		EvictImmediately: storage.EvictImmediately,
+		NodeID:           "n1",
+		Now:              c.Now,
+		HistoryRetention: c.HistoryRetention,
+		Log:              harness.Discard,
 		// The name of the IAM's tenant is spelled out, because importing package iam would create an import
 		// cycle with its tests.
 		Reserved: []string{"_iam", authz.QuotasTenant},

@@ -133,8 +133,10 @@ func (r *release) sbom(deps dependencies) ([]byte, error) {
 	}
 	bom := cdx.NewBOM()
 	bom.Components = &components
-	bom.Metadata = &cdx.Metadata{Timestamp: r.time.Format(time.RFC3339),
-		Component: &cdx.Component{Type: cdx.ComponentTypeApplication, Name: "pemba", Version: "v" + r.version}}
+	bom.Metadata = &cdx.Metadata{
+		Timestamp: r.time.Format(time.RFC3339),
+		Component: &cdx.Component{Type: cdx.ComponentTypeApplication, Name: "pemba", Version: "v" + r.version},
+	}
 	if r.license.id != "" {
 		bom.Metadata.Component.Licenses = &cdx.Licenses{{Expression: r.license.id}}
 	}

@@ -76,8 +76,12 @@ func (r *release) addImage(programs []program, notices []byte) error {
 			return err
 		}
 		platform := oci.Platform{OS: p.os, Architecture: p.arch}
-		config := oci.Image{Created: &r.time, Platform: platform, Config: labeled,
-			RootFS: oci.RootFS{Type: "layers", DiffIDs: []digest.Digest{digest.FromBytes(layer)}}}
+		config := oci.Image{
+			Created:  &r.time,
+			Platform: platform,
+			Config:   labeled,
+			RootFS:   oci.RootFS{Type: "layers", DiffIDs: []digest.Digest{digest.FromBytes(layer)}},
+		}
 		manifest := b.add(oci.MediaTypeImageManifest, mustJSON(oci.Manifest{
 			Versioned:   v2,
 			MediaType:   oci.MediaTypeImageManifest,

@@ -60,8 +60,10 @@ var tokenField = (&pb.WriteResponse{}).ProtoReflect().Descriptor().Fields().ByNa
 
 func describe(service protoreflect.Name, d protoreflect.MethodDescriptor) method {
 	m := method{
-		name: string(service + "/" + d.Name()), response: d.Output(),
-		onlyReads: slices.Contains(readOnlyMethods[service], d.Name()), streams: d.IsStreamingServer(),
+		name:      string(service + "/" + d.Name()),
+		response:  d.Output(),
+		onlyReads: slices.Contains(readOnlyMethods[service], d.Name()),
+		streams:   d.IsStreamingServer(),
 	}
 	// Do not fill in a default tenant for the audit trail. There the tenant is a filter, so a default would
 	// hide records.

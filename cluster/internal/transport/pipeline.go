@@ -30,8 +30,12 @@ type pipeline struct {
 
 func newPipeline(inner raft.AppendPipeline, id raft.ServerID, t *Transport) *pipeline {
 	p := &pipeline{
-		AppendPipeline: inner, id: id, responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
-		transport: t, sending: make(chan struct{}, 1),
+		AppendPipeline: inner,
+		id:             id,
+		responses:      make(chan raft.AppendFuture),
+		closed:         make(chan struct{}),
+		transport:      t,
+		sending:        make(chan struct{}, 1),
 	}
 	go p.forwardResponses()
 	return p

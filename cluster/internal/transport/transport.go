@@ -94,8 +94,15 @@ type Transport struct {
 // member, and Open uses an in-memory transport. The caller must cancel ctx before shutting down Raft.
 func Open(ctx context.Context, opts Options) (*Transport, error) {
 	t := &Transport{
-		Transport: opts.Inner, ctx: ctx, conf: opts.Raft, disk: opts.Disk, log: opts.Logger, node: opts.Node, started: make(chan struct{}),
-		inbox: inbox{admitted: make(chan raft.RPC)}, failover: failover{probe: opts.Probe, closed: make(chan struct{}, 1)},
+		Transport:       opts.Inner,
+		ctx:             ctx,
+		conf:            opts.Raft,
+		disk:            opts.Disk,
+		log:             opts.Logger,
+		node:            opts.Node,
+		started:         make(chan struct{}),
+		inbox:           inbox{admitted: make(chan raft.RPC)},
+		failover:        failover{probe: opts.Probe, closed: make(chan struct{}, 1)},
 		TransferTimeout: opts.Raft.ElectionTimeout,
 	}
 	switch {

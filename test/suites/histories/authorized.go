@@ -39,13 +39,18 @@ func (c *client) setRegistersIfAllowed(ctx context.Context) {
 		claimant := registerTuple(i, "")
 		claimant.Relation = "claimant"
 		check := &pb.Precondition_Allowed{
-			Object: tuplepb.Object(claimant.Object), Permission: string(permission), Subject: tuplepb.Subject(claimant.Subject),
+			Object:           tuplepb.Object(claimant.Object),
+			Permission:       string(permission),
+			Subject:          tuplepb.Subject(claimant.Subject),
 			ContextualTuples: []*pb.Tuple{tuplepb.Tuple(claimant)},
 		}
-		c.send(ctx, &write{permission: permission, request: &pb.WriteRequest{
-			Updates:       []*pb.Update{touch(registerTuple(i, fmt.Sprintf("c%d-%d", c.number, n)))},
-			Preconditions: []*pb.Precondition{{Condition: &pb.Precondition_Allowed_{Allowed: check}}},
-		}})
+		c.send(ctx, &write{
+			permission: permission,
+			request: &pb.WriteRequest{
+				Updates:       []*pb.Update{touch(registerTuple(i, fmt.Sprintf("c%d-%d", c.number, n)))},
+				Preconditions: []*pb.Precondition{{Condition: &pb.Precondition_Allowed_{Allowed: check}}},
+			},
+		})
 	}
 }
 

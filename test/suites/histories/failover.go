@@ -146,7 +146,9 @@ func (c *client) readAny(ctx context.Context, n *node) (reads int, failed []stri
 	for wait.Sleep(ctx, 2*time.Millisecond) {
 		attempt, cancel := context.WithTimeout(context.WithoutCancel(ctx), attemptTimeout)
 		_, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(attempt, &pb.CheckRequest{
-			Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(q.Subjects[0]),
+			Object:     tuplepb.Object(q.Object),
+			Permission: q.Permission,
+			Subject:    tuplepb.Subject(q.Subjects[0]),
 		})
 		cancel()
 		reads++

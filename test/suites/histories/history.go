@@ -74,8 +74,12 @@ func contentOf(t tuple.Tuple) content {
 // withKey combines key and c into a tuple.
 func (c content) withKey(key tuple.Key) tuple.Tuple {
 	return tuple.Tuple{
-		Object: key.Object, Relation: key.Relation, Subject: key.Subject,
-		Caveat: c.caveat, Context: c.context, ExpireTime: unixnano.Expiry(c.expires),
+		Object:     key.Object,
+		Relation:   key.Relation,
+		Subject:    key.Subject,
+		Caveat:     c.caveat,
+		Context:    c.context,
+		ExpireTime: unixnano.Expiry(c.expires),
 	}
 }
 

@@ -159,9 +159,13 @@ func deltaOf(role, kind, subject string, resource *iamv1.Resource, add bool) *ia
 	if add {
 		action = iamv1.AccessBindingDelta_ACTION_ADD
 	}
-	return &iamv1.UpdateAccessBindingsRequest{Resource: resource, AccessBindingDeltas: []*iamv1.AccessBindingDelta{{
-		Action: action, AccessBinding: &iamv1.AccessBinding{RoleId: role, Subject: &iamv1.Subject{Type: kind, Id: subject}},
-	}}}
+	return &iamv1.UpdateAccessBindingsRequest{
+		Resource: resource,
+		AccessBindingDeltas: []*iamv1.AccessBindingDelta{{
+			Action:        action,
+			AccessBinding: &iamv1.AccessBinding{RoleId: role, Subject: &iamv1.Subject{Type: kind, Id: subject}},
+		}},
+	}
 }
 
 // An iamChange is an API request that makes one fact about the IAM's state true or false.
@@ -198,7 +202,8 @@ func (w *iamWorld) changes() []iamChange {
 					action = ompb.MemberDelta_ADD
 				}
 				_, err := ompb.NewGroupServiceClient(conn).UpdateMembers(ctx, &ompb.UpdateGroupMembersRequest{
-					GroupId: g, MemberDeltas: []*ompb.MemberDelta{{Action: action, SubjectId: a}},
+					GroupId:      g,
+					MemberDeltas: []*ompb.MemberDelta{{Action: action, SubjectId: a}},
 				}, opts...)
 				return err
 			})
@@ -207,7 +212,9 @@ func (w *iamWorld) changes() []iamChange {
 	bind("serviceAccount", w.accounts[0])
 	add(customFact, func(ctx context.Context, conn *grpc.ClientConn, value bool, opts ...grpc.CallOption) error {
 		_, err := iamv1.NewAdminServiceClient(conn).UpdateRole(ctx, &iamv1.UpdateRoleRequest{
-			RoleId: w.custom, UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"permissions"}}, Permissions: []string{customPermission[value]},
+			RoleId:      w.custom,
+			UpdateMask:  &fieldmaskpb.FieldMask{Paths: []string{"permissions"}},
+			Permissions: []string{customPermission[value]},
 		}, opts...)
 		return err
 	})
@@ -300,8 +307,10 @@ func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 		}
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		reply, err := iamv1.NewAccessServiceClient(r.cluster.conns[n.index]).Authorize(attempt, &iamv1.AuthorizeRequest{
-			Identity:   &iamv1.AuthorizeRequest_Subject{Subject: &iamv1.Subject{Type: "serviceAccount", Id: q.account}},
-			Permission: q.name, ResourcePath: []*iamv1.Resource{folderOf(q.folder)}, Consistency: consistency(q.level, sentToken.text),
+			Identity:     &iamv1.AuthorizeRequest_Subject{Subject: &iamv1.Subject{Type: "serviceAccount", Id: q.account}},
+			Permission:   q.name,
+			ResourcePath: []*iamv1.Resource{folderOf(q.folder)},
+			Consistency:  consistency(q.level, sentToken.text),
 		})
 		cancel()
 		c.expect("authorize", n, err)

@@ -95,8 +95,11 @@ func (v *verifier) notLinearizable() []string {
 		for i := range registers {
 			id := fmt.Sprint("r", i)
 			all = append(all, porcupine.Operation{
-				ClientId: r.client, Call: int64(r.call), Return: int64(r.ret),
-				Input: registerInput{register: id}, Output: registerOutput{value: r.values[id]},
+				ClientId: r.client,
+				Call:     int64(r.call),
+				Return:   int64(r.ret),
+				Input:    registerInput{register: id},
+				Output:   registerOutput{value: r.values[id]},
 			})
 		}
 	}
@@ -141,8 +144,13 @@ func (v *verifier) registerWrites(w *write) []porcupine.Operation {
 			in.value = valueOf(u.content.withKey(u.key))
 		}
 		in.isHidden = w.outcome == unknown && u.content.present && !v.isInLog(u)
-		out = append(out, porcupine.Operation{ClientId: w.client, Call: int64(w.call), Return: int64(w.ret),
-			Input: in, Output: registerOutput{exists: w.exists, isDenied: w.isDenied}})
+		out = append(out, porcupine.Operation{
+			ClientId: w.client,
+			Call:     int64(w.call),
+			Return:   int64(w.ret),
+			Input:    in,
+			Output:   registerOutput{exists: w.exists, isDenied: w.isDenied},
+		})
 	}
 	return out
 }

@@ -169,8 +169,10 @@ func (m *nemesis) timeAhead(ctx context.Context, n *node) (time.Duration, error)
 	defer cancel()
 	began := time.Now()
 	reply, err := pb.NewPermissionServiceClient(m.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
-		Object: tuplepb.Object(tuple.Object{Type: "doc", ID: "clock"}), Permission: "view",
-		Subject: tuplepb.Subject(tuple.Subject{Type: "user", ID: "clock"}), Consistency: consistency(latest, ""),
+		Object:      tuplepb.Object(tuple.Object{Type: "doc", ID: "clock"}),
+		Permission:  "view",
+		Subject:     tuplepb.Subject(tuple.Subject{Type: "user", ID: "clock"}),
+		Consistency: consistency(latest, ""),
 	})
 	if err != nil {
 		return 0, err

@@ -20,8 +20,11 @@ import (
 func (m *nemesis) takeOverAddress(ctx context.Context, n *node) (err error) {
 	c := m.cluster
 	foreign := &node{
-		sandbox: n.sandbox, id: n.name(), dir: filepath.Join(n.dir, "stranger"),
-		grpc: c.address(n.sandbox.ip, "4000"), raft: c.address(n.sandbox.ip, "4001"),
+		sandbox: n.sandbox,
+		id:      n.name(),
+		dir:     filepath.Join(n.dir, "stranger"),
+		grpc:    c.address(n.sandbox.ip, "4000"),
+		raft:    c.address(n.sandbox.ip, "4001"),
 	}
 	if err := os.MkdirAll(foreign.dir, 0o700); err != nil {
 		return err

@@ -131,11 +131,14 @@ func (c *cluster) writeBan(ctx context.Context, n *node, doc string) error {
 	}
 	// Use a fixed expiry, so that a retry does not create a second version of the ban.
 	ban := &pb.Tuple{
-		Object: &pb.Object{Type: "doc", Id: doc}, Relation: "banned", Subject: &pb.Subject{Type: "user", Id: "eve"},
+		Object:     &pb.Object{Type: "doc", Id: doc},
+		Relation:   "banned",
+		Subject:    &pb.Subject{Type: "user", Id: "eve"},
 		ExpireTime: timestamppb.New(time.Date(2043, time.January, 1, 0, 0, 0, 0, time.UTC)),
 	}
 	_, err = pb.NewTupleServiceClient(conn).Write(ctx, &pb.WriteRequest{
-		Tenant: flippedTenant, Updates: []*pb.Update{{Operation: pb.Update_OPERATION_TOUCH, Tuple: ban}},
+		Tenant:  flippedTenant,
+		Updates: []*pb.Update{{Operation: pb.Update_OPERATION_TOUCH, Tuple: ban}},
 	})
 	return err
 }
@@ -145,7 +148,10 @@ func (c *cluster) isBanned(ctx context.Context, n *node, doc string) (bool, erro
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	reply, err := pb.NewPermissionServiceClient(c.conns[n.index]).Check(ctx, &pb.CheckRequest{
-		Tenant: flippedTenant, Object: &pb.Object{Type: "doc", Id: doc}, Permission: "banned", Subject: &pb.Subject{Type: "user", Id: "eve"},
+		Tenant:      flippedTenant,
+		Object:      &pb.Object{Type: "doc", Id: doc},
+		Permission:  "banned",
+		Subject:     &pb.Subject{Type: "user", Id: "eve"},
 		Consistency: consistency(latest, ""),
 	})
 	return reply.GetDecision() == pb.Decision_DECISION_ALLOWED, err

@@ -83,7 +83,9 @@ func (m *nemesis) grantBriefly(ctx context.Context) []tuple.Tuple {
 	var grants []tuple.Tuple
 	for range revocations {
 		grant := tuple.Tuple{
-			Object: tuple.Object{Type: "doc", ID: uuid.NewString()}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "eve"},
+			Object:     tuple.Object{Type: "doc", ID: uuid.NewString()},
+			Relation:   "viewer",
+			Subject:    tuple.Subject{Type: "user", ID: "eve"},
 			ExpireTime: tuple.ExpireAt(time.Now().Add(grantLife)),
 		}
 		grants = append(grants, grant)
@@ -125,7 +127,10 @@ func (m *nemesis) requireRevoked(ctx context.Context, grants []tuple.Tuple) erro
 		var reply *pb.CheckResponse
 		m.onAnyNode(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 			reply, err = pb.NewPermissionServiceClient(conn).Check(ctx, &pb.CheckRequest{
-				Tenant: revocationTenant, Object: tuplepb.Object(grant.Object), Permission: grant.Relation, Subject: tuplepb.Subject(grant.Subject),
+				Tenant:      revocationTenant,
+				Object:      tuplepb.Object(grant.Object),
+				Permission:  grant.Relation,
+				Subject:     tuplepb.Subject(grant.Subject),
 				Consistency: consistency(latest, ""),
 			})
 			return err

@@ -137,8 +137,14 @@ func (r *run) saveData() {
 // newClient returns a client with its own random source. One client in three gets a wrong clock.
 func (r *run) newClient() *client {
 	r.clients++
-	c := &client{number: r.clients, cluster: r.cluster, history: r.history, tokens: &r.tokens, last: r.base,
-		rand: rand.New(rand.NewPCG(r.seed, uint64(r.clients)))}
+	c := &client{
+		number:  r.clients,
+		cluster: r.cluster,
+		history: r.history,
+		tokens:  &r.tokens,
+		last:    r.base,
+		rand:    rand.New(rand.NewPCG(r.seed, uint64(r.clients))),
+	}
 	if c.rand.IntN(3) == 0 {
 		c.clockOffset = time.Duration(c.rand.Int64N(int64(2*maxClockError))) - maxClockError
 	}

@@ -29,7 +29,9 @@ definition doc {
 
 // access is the only tuple that clients write and delete in their own tenants.
 var access = tuple.Tuple{
-	Object: tuple.Object{Type: "doc", ID: "deed"}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "somebody"},
+	Object:   tuple.Object{Type: "doc", ID: "deed"},
+	Relation: "viewer",
+	Subject:  tuple.Subject{Type: "user", ID: "somebody"},
 }
 
 // A clientTenant is a tenant that one client creates, uses and possibly deletes. No other client uses
@@ -204,7 +206,10 @@ func (c *client) queryTenant(ctx context.Context, n *node, e *clientTenant, l le
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
-		Tenant: e.name, Object: tuplepb.Object(access.Object), Permission: access.Relation, Subject: tuplepb.Subject(access.Subject),
+		Tenant:      e.name,
+		Object:      tuplepb.Object(access.Object),
+		Permission:  access.Relation,
+		Subject:     tuplepb.Subject(access.Subject),
 		Consistency: consistency(l, e.token.text),
 	})
 	if err != nil {

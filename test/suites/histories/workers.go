@@ -60,7 +60,8 @@ func (c *client) readOnce(ctx context.Context, n *node, l level, t token) error 
 	r := &read{level: l, tokenRev: t.rev, values: map[string]string{}}
 	r.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
 	stream, err := pb.NewTupleServiceClient(c.cluster.conns[n.index]).Read(ctx, &pb.ReadRequest{
-		Filter: &pb.TupleFilter{Type: "register"}, Consistency: consistency(l, t.text),
+		Filter:      &pb.TupleFilter{Type: "register"},
+		Consistency: consistency(l, t.text),
 	})
 	for text := ""; err == nil; {
 		var reply *pb.ReadResponse
@@ -123,7 +124,10 @@ func (c *client) check(ctx context.Context, n *node, q graph.Query, l level, t t
 	a := &checkResult{level: l, tokenRev: t.rev, query: q}
 	a.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
-		Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(q.Subjects[0]), Consistency: consistency(l, t.text),
+		Object:      tuplepb.Object(q.Object),
+		Permission:  q.Permission,
+		Subject:     tuplepb.Subject(q.Subjects[0]),
+		Consistency: consistency(l, t.text),
 	})
 	a.ret = c.history.now()
 	if err != nil {
@@ -153,7 +157,9 @@ func (c *client) batchCheck(ctx context.Context, n *node, l level, t token) {
 		a.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
 		checks[i] = a
 		request.Items = append(request.Items, &pb.BatchCheckItem{
-			Object: tuplepb.Object(a.query.Object), Permission: a.query.Permission, Subject: tuplepb.Subject(a.query.Subjects[0]),
+			Object:     tuplepb.Object(a.query.Object),
+			Permission: a.query.Permission,
+			Subject:    tuplepb.Subject(a.query.Subjects[0]),
 		})
 	}
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).BatchCheck(ctx, request)
@@ -182,8 +188,11 @@ func (c *client) testNewEnemy(ctx context.Context) {
 		name := fmt.Sprintf("e%d-%d", c.number, n)
 		mallory := tuple.Subject{Type: "user", ID: "mallory"}
 		access := tuple.Tuple{Object: tuple.Object{Type: "gate", ID: name}, Relation: "member", Subject: mallory}
-		secret := tuple.Tuple{Object: tuple.Object{Type: "secret", ID: name}, Relation: "viewer",
-			Subject: tuple.Subject{Type: "gate", ID: name, Relation: "member"}}
+		secret := tuple.Tuple{
+			Object:   tuple.Object{Type: "secret", ID: name},
+			Relation: "viewer",
+			Subject:  tuple.Subject{Type: "gate", ID: name, Relation: "member"},
+		}
 		later := secret
 		later.Object.ID += "-later"
 		granted := c.write(ctx, touch(access), touch(secret))

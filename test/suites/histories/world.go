@@ -70,8 +70,9 @@ const (
 // registerTuple returns the tuple that stores value in register i. For a deletion, pass "".
 func registerTuple(i int, value string) tuple.Tuple {
 	t := tuple.Tuple{
-		Object: tuple.Object{Type: "register", ID: fmt.Sprint("r", i)}, Relation: "value",
-		Subject: tuple.Subject{Type: "user", ID: "it"},
+		Object:   tuple.Object{Type: "register", ID: fmt.Sprint("r", i)},
+		Relation: "value",
+		Subject:  tuple.Subject{Type: "user", ID: "it"},
 	}
 	if value != "" {
 		t.Caveat, t.Context = "tagged", fmt.Sprintf(`{"tag":%q}`, value)
@@ -142,8 +143,9 @@ func randomUpdates(r *rand.Rand) []*pb.Update {
 // randomQuery returns a random check of a user against a document, a folder or a group.
 func randomQuery(r *rand.Rand) graph.Query {
 	q := graph.Query{
-		Object: tuple.Object{Type: "doc", ID: fmt.Sprint("d", r.IntN(docs))}, Permission: "view",
-		Subjects: []tuple.Subject{{Type: "user", ID: fmt.Sprint("u", r.IntN(users))}},
+		Object:     tuple.Object{Type: "doc", ID: fmt.Sprint("d", r.IntN(docs))},
+		Permission: "view",
+		Subjects:   []tuple.Subject{{Type: "user", ID: fmt.Sprint("u", r.IntN(users))}},
 	}
 	switch r.IntN(6) {
 	case 0:

@@ -23,7 +23,12 @@ func (r *Run) objects(d *datadriven.TestData) (string, error) {
 			return "", err
 		}
 		listed, err := r.Engine.Objects(at, graph.ObjectsQuery{
-			Type: typ, Permission: q.Permission, Subjects: q.Subjects, Context: q.Context, Contextual: contextual, Prefix: argument(d, "prefix"),
+			Type:       typ,
+			Permission: q.Permission,
+			Subjects:   q.Subjects,
+			Context:    q.Context,
+			Contextual: contextual,
+			Prefix:     argument(d, "prefix"),
 		})
 		return describeList(listed), err
 	})
@@ -45,7 +50,13 @@ func (r *Run) subjects(d *datadriven.TestData) (string, error) {
 			return "", err
 		}
 		listed, err := r.Engine.Subjects(at, graph.SubjectsQuery{
-			Object: q.Object, Permission: q.Permission, Type: typ, Relation: relation, Context: q.Context, Contextual: contextual, Prefix: argument(d, "prefix"),
+			Object:     q.Object,
+			Permission: q.Permission,
+			Type:       typ,
+			Relation:   relation,
+			Context:    q.Context,
+			Contextual: contextual,
+			Prefix:     argument(d, "prefix"),
 		})
 		return describeList(listed), err
 	})

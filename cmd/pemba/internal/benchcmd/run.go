@@ -154,7 +154,11 @@ func (b *benchRun) dial() error {
 		}
 		// Each client has one address. The load fails over between the clients, so that it can count the attempts.
 		merging, err := client.Dial(client.Config{
-			Addrs: b.addrs[i : i+1], FailFast: len(b.addrs) > 1, Timeout: b.env.Timeout, Merge: client.MergeAlways, DialOptions: servers.Options,
+			Addrs:       b.addrs[i : i+1],
+			FailFast:    len(b.addrs) > 1,
+			Timeout:     b.env.Timeout,
+			Merge:       client.MergeAlways,
+			DialOptions: servers.Options,
 		})
 		if err != nil {
 			return err
@@ -184,16 +188,38 @@ func (b *benchRun) close() {
 func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	o := b.options
 	report := &bench.Report{
-		Time: time.Now().UTC(), Commit: bench.Commit(), Machine: bench.ThisMachine(), Server: b.server, Addrs: b.addrs,
-		Op: bench.Op(o.ops[0]), Order: o.order, Skew: o.skew(), Consistency: o.consistency,
-		Connections: o.connectionsPerAddress(), Rate: o.rate, Batch: o.batch, InFlight: o.inFlight, Mix: b.mix.String(), Installed: b.installed,
+		Time:        time.Now().UTC(),
+		Commit:      bench.Commit(),
+		Machine:     bench.ThisMachine(),
+		Server:      b.server,
+		Addrs:       b.addrs,
+		Op:          bench.Op(o.ops[0]),
+		Order:       o.order,
+		Skew:        o.skew(),
+		Consistency: o.consistency,
+		Connections: o.connectionsPerAddress(),
+		Rate:        o.rate,
+		Batch:       o.batch,
+		InFlight:    o.inFlight,
+		Mix:         b.mix.String(),
+		Installed:   b.installed,
 	}
 	if report.Order == 0 {
 		report.Order = uint64(time.Now().UnixNano())
 	}
 	load := bench.Load{
-		Conns: b.conns, Merging: b.merging, Mix: b.mix, Duration: o.duration, Rate: o.rate, Batch: o.batch, InFlight: o.inFlight,
-		Tenant: b.env.Tenant, Verify: o.verify, Timeout: b.env.Timeout, Retry: len(b.addrs) > 1, Scratch: b.scratch,
+		Conns:    b.conns,
+		Merging:  b.merging,
+		Mix:      b.mix,
+		Duration: o.duration,
+		Rate:     o.rate,
+		Batch:    o.batch,
+		InFlight: o.inFlight,
+		Tenant:   b.env.Tenant,
+		Verify:   o.verify,
+		Timeout:  b.env.Timeout,
+		Retry:    len(b.addrs) > 1,
+		Scratch:  b.scratch,
 	}
 	if b.population != nil {
 		report.Population = b.population.Plan()

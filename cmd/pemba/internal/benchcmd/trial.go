@@ -291,7 +291,12 @@ func (t *trialRun) run(ctx context.Context, queries []trial.Query) {
 	})
 	start := time.Now()
 	result := trial.Run(stop, trial.Config{
-		Servers: t.servers, Rate: o.rate, Callers: o.callers, Timeout: t.env.Timeout, MaxErrors: o.maxErrors, Explain: t.explain,
+		Servers:   t.servers,
+		Rate:      o.rate,
+		Callers:   o.callers,
+		Timeout:   t.env.Timeout,
+		MaxErrors: o.maxErrors,
+		Explain:   t.explain,
 		OnStep: func(step trial.Step, n int) {
 			progress.Erase()
 			t.announce(step, n, stop.Err() != nil)
@@ -358,10 +363,18 @@ func nativeSubject(q trial.Query) tuple.Subject {
 // explain returns pemba's explanation of its decision on the check q. If the request fails, it returns a
 // description of the error instead.
 func (t *trialRun) explain(ctx context.Context, q trial.Query) string {
-	reply, err := pb.NewPermissionServiceClient(t.native).Explain(ctx, &pb.ExplainRequest{OpenfgaModelId: q.Model, Check: &pb.CheckRequest{
-		Tenant: q.Tenant, Object: tuplepb.Object(q.Object), Permission: q.Permission, Subject: tuplepb.Subject(nativeSubject(q)),
-		ContextJson: q.Context, ContextualTuples: tuplepb.Tuples(q.Contextual), Consistency: cli.Latest(),
-	}})
+	reply, err := pb.NewPermissionServiceClient(t.native).Explain(ctx, &pb.ExplainRequest{
+		OpenfgaModelId: q.Model,
+		Check: &pb.CheckRequest{
+			Tenant:           q.Tenant,
+			Object:           tuplepb.Object(q.Object),
+			Permission:       q.Permission,
+			Subject:          tuplepb.Subject(nativeSubject(q)),
+			ContextJson:      q.Context,
+			ContextualTuples: tuplepb.Tuples(q.Contextual),
+			Consistency:      cli.Latest(),
+		},
+	})
 	if err != nil {
 		return "pemba has given no explanation: " + cli.FormatError(err)
 	}

@@ -160,7 +160,9 @@ func (r *trialReport) Tables() []table {
 func (r *trialReport) permissionTable() table {
 	peer := string(r.API)
 	t := table{
-		Title: "Permissions", Keys: 2, TextColumns: 2,
+		Title:       "Permissions",
+		Keys:        2,
+		TextColumns: 2,
 		Header: []string{"permission", "operation", "asked", "equal", "different", "changing", "failed", "unverified",
 			peer + " p50", "pemba p50", peer + " p99", "pemba p99"},
 	}
@@ -357,9 +359,12 @@ func (r *trialReport) Chart() figure {
 		return chart.Group{Name: name, Values: []float64{float64(pemba) / 1000, float64(peer) / 1000}}
 	}
 	bars := chart.Bars{
-		Title: "How long did an answer take?", Names: []string{"pemba", string(r.API)}, Axis: linear("milliseconds"),
-		Groups: []chart.Group{group("p50", r.Pemba.P50, r.Peer.P50), group("p99", r.Pemba.P99, r.Peer.P99)},
-		Format: func(ms float64) string { return timeText(1000 * ms) }, IsNarrow: true,
+		Title:    "How long did an answer take?",
+		Names:    []string{"pemba", string(r.API)},
+		Axis:     linear("milliseconds"),
+		Groups:   []chart.Group{group("p50", r.Pemba.P50, r.Peer.P50), group("p99", r.Pemba.P99, r.Peer.P99)},
+		Format:   func(ms float64) string { return timeText(1000 * ms) },
+		IsNarrow: true,
 	}
 	return newFigure(bars.SVG(), "Shorter is better. Both servers got the same queries from the same client, one right after the other.")
 }

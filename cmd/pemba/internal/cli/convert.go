@@ -29,8 +29,11 @@ type TupleJSON struct {
 // TupleToJSON converts a tuple to the form that commands print with --json.
 func TupleToJSON(t tuple.Tuple) TupleJSON {
 	j := TupleJSON{
-		Object: t.Object.String(), Relation: t.Relation, Subject: t.Subject.String(),
-		Caveat: t.Caveat, Context: json.RawMessage(t.Context),
+		Object:   t.Object.String(),
+		Relation: t.Relation,
+		Subject:  t.Subject.String(),
+		Caveat:   t.Caveat,
+		Context:  json.RawMessage(t.Context),
 	}
 	if !t.ExpireTime.IsZero() {
 		j.Expires = t.ExpireTime.String()

@@ -21,7 +21,9 @@ func StreamReview[Q, R any](ctx context.Context, s *Servers,
 	method func(pb.ReviewServiceClient, context.Context, *Q, ...grpc.CallOption) (grpc.ServerStreamingClient[R], error), request *Q, handle func(*R),
 ) error {
 	stream := &client.Stream[pb.ReviewServiceClient, Q, R]{
-		Stub: pb.NewReviewServiceClient, Method: method, NextRequest: func() *Q { return request },
+		Stub:        pb.NewReviewServiceClient,
+		Method:      method,
+		NextRequest: func() *Q { return request },
 		Handle: func(part *R) error {
 			handle(part)
 			return nil

@@ -71,8 +71,13 @@ func (env *Env) Dial(options ...grpc.DialOption) (*Servers, error) {
 
 func (s *Servers) dial() (err error) {
 	s.Client, err = client.Dial(client.Config{
-		Addrs: s.Addrs, DialOptions: s.Options, Timeout: s.Timeout, Tenant: s.env.Tenant, InOrder: true, FailFast: true,
-		HedgeDelay: s.Timeout / 2,
+		Addrs:       s.Addrs,
+		DialOptions: s.Options,
+		Timeout:     s.Timeout,
+		Tenant:      s.env.Tenant,
+		InOrder:     true,
+		FailFast:    true,
+		HedgeDelay:  s.Timeout / 2,
 	})
 	return err
 }
@@ -145,8 +150,10 @@ func (s *Servers) WrapError(err error) error {
 		return err
 	}
 	remote := &RemoteError{
-		Addr: cmp.Or(e.Addr, client.InternalOf(s.Client).PreferredAddr()), Status: failover.Status(e.Cause),
-		MayHaveApplied: e.MayHaveApplied, usesTLS: s.env.TLS.isEnabled(),
+		Addr:           cmp.Or(e.Addr, client.InternalOf(s.Client).PreferredAddr()),
+		Status:         failover.Status(e.Cause),
+		MayHaveApplied: e.MayHaveApplied,
+		usesTLS:        s.env.TLS.isEnabled(),
 	}
 	if prefix, ok := strings.CutSuffix(err.Error(), e.Error()); ok && prefix != "" {
 		return fmt.Errorf("%s%w", prefix, remote)

@@ -65,8 +65,11 @@ func (t *Table) Print(w io.Writer) error {
 		return nil
 	}
 	g := grid{
-		hasHeader: len(t.Header) > 0, alignRight: t.AlignRight, textColumns: t.TextColumns,
-		limit: cmp.Or(t.PipeWidth, math.MaxInt), measure: utf8.RuneCountInString,
+		hasHeader:   len(t.Header) > 0,
+		alignRight:  t.AlignRight,
+		textColumns: t.TextColumns,
+		limit:       cmp.Or(t.PipeWidth, math.MaxInt),
+		measure:     utf8.RuneCountInString,
 	}
 	escape := strings.NewReplacer("\n", `\u000a`, "\t", `\u0009`).Replace
 	if escaperOf(w) != nil {

@@ -35,7 +35,10 @@ func (d *objectDeletion) run(ctx context.Context, cmd *cobra.Command, s *cli.Ser
 		return err
 	}
 	result, err := s.DeleteObject(ctx, client.DeleteObjectRequest{
-		Object: object, AllowAccessGain: d.allowAccessGain, DryRun: dryRun, Timeout: max(s.Timeout, minObjectTimeout),
+		Object:          object,
+		AllowAccessGain: d.allowAccessGain,
+		DryRun:          dryRun,
+		Timeout:         max(s.Timeout, minObjectTimeout),
 	})
 	if err != nil {
 		return d.wrapError(cmd, s, object, err)

@@ -216,8 +216,13 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	// rate.
 	var progress *cli.Progress
 	plan, err := bulk.NewPlan(ctx, s.Client, parseUpdates(in.tuples, bulk.OpTouch), bulk.Config{
-		BatchSize: o.batch, Schema: in.schema, Constraints: in.constraints, SchemaUnchangedSince: in.comparedAt, AllowUnsafe: true,
-		AllowOlderModels: o.allowOlderModels || in.isExport, AllowEpochExpiry: o.allowEpochExpiry,
+		BatchSize:            o.batch,
+		Schema:               in.schema,
+		Constraints:          in.constraints,
+		SchemaUnchangedSince: in.comparedAt,
+		AllowUnsafe:          true,
+		AllowOlderModels:     o.allowOlderModels || in.isExport,
+		AllowEpochExpiry:     o.allowEpochExpiry,
 		Progress: func(p bulk.Progress) {
 			progress.Begin(int64(p.Resumed))
 			progress.Show(int64(p.Written))
@@ -258,8 +263,9 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	// which includes a hash of the file, so the suggested command must give the ID explicitly.
 	needsID := o.id != "" || !client.IsTemporary(err)
 	return &cli.HintError{
-		Err:  withCount(wrapBatchError(s, err), result.Written, "written"),
-		Hint: "resume with: " + resumeCommand(cmd, in.name, id, needsID), OnSignal: true,
+		Err:      withCount(wrapBatchError(s, err), result.Written, "written"),
+		Hint:     "resume with: " + resumeCommand(cmd, in.name, id, needsID),
+		OnSignal: true,
 	}
 }
 

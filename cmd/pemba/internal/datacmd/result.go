@@ -28,7 +28,12 @@ type resultJSON struct {
 func printResult(stdio *cli.IO, r bulk.Result) error {
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, resultJSON{
-			Token: r.ConsistencyToken, Tuples: r.Written, Created: r.Created, Changed: r.Changed, Deleted: r.Deleted, Unchanged: r.Unchanged,
+			Token:     r.ConsistencyToken,
+			Tuples:    r.Written,
+			Created:   r.Created,
+			Changed:   r.Changed,
+			Deleted:   r.Deleted,
+			Unchanged: r.Unchanged,
 		})
 	}
 	text := fmt.Sprintf("%d created, %d changed, %d deleted, %d unchanged", r.Created, r.Changed, r.Deleted, r.Unchanged)

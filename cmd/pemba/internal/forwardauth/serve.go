@@ -76,7 +76,10 @@ func closingAfter(ctx context.Context, next http.Handler) http.Handler {
 // start serves handler in the background, and returns a function that shuts the server down gracefully.
 func (a *Authorizer) start(listener net.Listener, handler http.Handler, failures chan<- error) (stop func()) {
 	server := &http.Server{
-		Handler: handler, ReadTimeout: 10 * time.Second, MaxHeaderBytes: 256 << 10, ErrorLog: slog.NewLogLogger(a.log.Handler(), slog.LevelWarn),
+		Handler:        handler,
+		ReadTimeout:    10 * time.Second,
+		MaxHeaderBytes: 256 << 10,
+		ErrorLog:       slog.NewLogLogger(a.log.Handler(), slog.LevelWarn),
 		// Gateways close idle connections sooner, so they never reuse one that is being closed.
 		IdleTimeout: 5 * time.Minute,
 		// Otherwise net/http itself would respond to "OPTIONS *" with 200.
@@ -121,8 +124,9 @@ func (a *Authorizer) activate(ctx context.Context, config *Config) error {
 		}
 		trialCtx, cancel := context.WithTimeout(ctx, max(trialTimeout, a.timeout))
 		_, err := a.client.Decide(trialCtx, client.Check{
-			Object: tuple.Object{Type: route.objectType, ID: trialID}, Permission: route.Permission,
-			Subject: tuple.Subject{Type: config.Subject.Type, ID: trialID},
+			Object:     tuple.Object{Type: route.objectType, ID: trialID},
+			Permission: route.Permission,
+			Subject:    tuple.Subject{Type: config.Subject.Type, ID: trialID},
 		})
 		cancel()
 		if err != nil {

@@ -37,7 +37,8 @@ func newAccountCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var folder string
 	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
-		Use: "create --folder FOLDER", Short: "Create a service account; print its ID",
+		Use:     "create --folder FOLDER",
+		Short:   "Create a service account; print its ID",
 		Example: "  pemba iam service-account create ci --folder acme/shop/production --expires-at 2030-01-31T00:00:00Z",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		expires, err := meta.expiry()
@@ -45,7 +46,11 @@ func newAccountCreateCommand(env *cli.Env) *cobra.Command {
 			return err
 		}
 		op, err := callOperation(ctx, s, "creating the account", newAccounts, iampb.ServiceAccountServiceClient.Create, &iampb.CreateServiceAccountRequest{
-			FolderId: folder, Name: args[0], Description: meta.description, Labels: meta.labels, ExpiresAt: expires,
+			FolderId:    folder,
+			Name:        args[0],
+			Description: meta.description,
+			Labels:      meta.labels,
+			ExpiresAt:   expires,
 		})
 		return printCreated(env.IO, op, err, &iampb.ServiceAccount{})
 	})
@@ -68,7 +73,12 @@ func newAccountUpdateCommand(env *cli.Env) *cobra.Command {
 				return err
 			}
 			op, err := callOperation(ctx, s, "updating the account", newAccounts, iampb.ServiceAccountServiceClient.Update, &iampb.UpdateServiceAccountRequest{
-				ServiceAccountId: args[0], UpdateMask: mask, Name: meta.name, Description: meta.description, Labels: meta.labels, ExpiresAt: expires,
+				ServiceAccountId: args[0],
+				UpdateMask:       mask,
+				Name:             meta.name,
+				Description:      meta.description,
+				Labels:           meta.labels,
+				ExpiresAt:        expires,
 			})
 			return printOperation(env.IO, op, err)
 		})

@@ -27,7 +27,8 @@ func newApplyCommand(env *cli.Env) *cobra.Command {
 	o := &applyOptions{}
 	var files []*iamfile.Declaration
 	cmd := authenticatedCommand(env, arguments{textArg("FILE").repeated()}, &cobra.Command{
-		Use: "apply", Short: "Apply a declarative IAM configuration from YAML files",
+		Use:   "apply",
+		Short: "Apply a declarative IAM configuration from YAML files",
 		Long: `Update the IAM to match the declarations in YAML files: clouds, folders, service accounts,
 groups, users, roles, access bindings, your own services and more. It prints the changes and
 prompts before applying them. Anything the files do not mention is kept unless --prune is
@@ -228,8 +229,11 @@ func applyChanges(ctx context.Context, stdio *cli.IO, f fileServer, plan *iamfil
 			if d := step.Node.Declared; d != nil {
 				location = d.Position.String() + ": " + location
 			}
-			return &cli.HintError{Err: fmt.Errorf("%s: %w", location, err), OnSignal: true,
-				Hint: fmt.Sprintf("%d of %d changes were made; run the command again to make the others", done, changes)}
+			return &cli.HintError{
+				Err:      fmt.Errorf("%s: %w", location, err),
+				OnSignal: true,
+				Hint:     fmt.Sprintf("%d of %d changes were made; run the command again to make the others", done, changes),
+			}
 		}
 		done += len(step.Lines())
 		if err := printStep(stdio, step, true); err != nil {

@@ -15,7 +15,8 @@ func newAuditCommand(env *cli.Env) *cobra.Command {
 	var newestFirst bool
 	var since cli.TimeFlag
 	cmd := authenticatedCommand(env, nil, &cobra.Command{
-		Use: "audit", Short: "Print the audit trail of IAM changes and rejected calls",
+		Use:   "audit",
+		Short: "Print the audit trail of IAM changes and rejected calls",
 		Long: `Print changes and rejected calls, oldest first. You see the events for resources on which
 you have the permission audit-trails.events.list, for example with the role auditor. With
 --json, the output has the format of Yandex Cloud's audit logs.`,

@@ -21,7 +21,8 @@ func newBindingCommand(env *cli.Env) *cobra.Command {
 
 func newBindingListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
-		Use: "list", Short: "List the access bindings of a resource",
+		Use:   "list",
+		Short: "List the access bindings of a resource",
 		Long: `List the access bindings of a resource, one "ROLE SUBJECT" per line. "pemba iam who" also
 shows those that it inherits, with names.`,
 		Example: "  pemba iam binding list folder/acme/shop/production",
@@ -42,7 +43,8 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 	var lifetime time.Duration
 	var cmd *cobra.Command
 	cmd = authenticatedCommand(env, arguments{resourceArg, roleArg, subjectArg.repeated()}, &cobra.Command{
-		Use: verb, Short: short,
+		Use:     verb,
+		Short:   short,
 		Long:    short + ". It prints the access bindings that changed.",
 		Example: "  pemba iam binding " + verb + " folder/acme/shop/production compute.editor serviceAccount:ci",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {

@@ -16,7 +16,8 @@ import (
 
 func newCatalogCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("kinds|scopes").optional()}, &cobra.Command{
-		Use: "catalog", Short: "Print the resource kinds, the API key scopes, or the whole catalog",
+		Use:   "catalog",
+		Short: "Print the resource kinds, the API key scopes, or the whole catalog",
 		Long: `Print the catalog of all resource kinds, permissions, roles and API key scopes, or only list
 the kinds or the scopes. To add your own service to it, use "pemba iam apply".`,
 		Example: "  pemba iam catalog kinds\n  pemba iam catalog | grep compute.instances",

@@ -18,7 +18,8 @@ var newClouds = rmpb.NewCloudServiceClient
 
 func newCloudListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{organizationArg.optional()}, &cobra.Command{
-		Use: "list", Short: "List the clouds of an organization, or all that the caller may view",
+		Use:   "list",
+		Short: "List the clouds of an organization, or all that the caller may view",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return printRows(env.IO, "ID NAME ORGANIZATION LABELS", func(token string) ([]*rmpb.Cloud, string, error) {
 			r, err := newClouds(s).List(ctx, &rmpb.ListCloudsRequest{OrganizationId: optionalArg(args), PageSize: pageSize, PageToken: token})
@@ -33,10 +34,14 @@ func newCloudCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var organization string
 	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
-		Use: "create --organization ORGANIZATION", Short: "Create a cloud owned by the caller; print its ID",
+		Use:   "create --organization ORGANIZATION",
+		Short: "Create a cloud owned by the caller; print its ID",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "creating the cloud", newClouds, rmpb.CloudServiceClient.Create, &rmpb.CreateCloudRequest{
-			OrganizationId: organization, Name: args[0], Description: meta.description, Labels: meta.labels,
+			OrganizationId: organization,
+			Name:           args[0],
+			Description:    meta.description,
+			Labels:         meta.labels,
 		})
 		return printCreated(env.IO, op, err, &rmpb.Cloud{})
 	})
@@ -54,7 +59,11 @@ func newCloudUpdateCommand(env *cli.Env) *cobra.Command {
 				return err
 			}
 			op, err := callOperation(ctx, s, "updating the cloud", newClouds, rmpb.CloudServiceClient.Update, &rmpb.UpdateCloudRequest{
-				CloudId: args[0], UpdateMask: mask, Name: meta.name, Description: meta.description, Labels: meta.labels,
+				CloudId:     args[0],
+				UpdateMask:  mask,
+				Name:        meta.name,
+				Description: meta.description,
+				Labels:      meta.labels,
 			})
 			return printOperation(env.IO, op, err)
 		})
@@ -65,7 +74,8 @@ func newCloudUpdateCommand(env *cli.Env) *cobra.Command {
 func newCloudDeleteCommand(env *cli.Env) *cobra.Command {
 	var deletion deletionFlags
 	cmd := authenticatedCommand(env, arguments{cloudArg}, &cobra.Command{
-		Use: "delete", Short: "Delete a cloud with everything in it",
+		Use:   "delete",
+		Short: "Delete a cloud with everything in it",
 		Long: `Delete a cloud with everything in it: after one day, at the time in --after, or
 immediately with --now. Until then it is read-only, and "pemba iam operation cancel"
 cancels the deletion. Only its owners may do this.`,

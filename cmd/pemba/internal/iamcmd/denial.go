@@ -77,7 +77,9 @@ func whyRequestOf(line *decisionlog.Line) (*iamv1.ExplainAccessRequest, error) {
 		path = append(path, &iamv1.Resource{Kind: kind, Id: id})
 	}
 	return &iamv1.ExplainAccessRequest{
-		Subject: &iamv1.Subject{Type: line.Subject.Type, Id: line.Subject.ID}, Permission: line.Permission, Resource: path[0],
+		Subject:      &iamv1.Subject{Type: line.Subject.Type, Id: line.Subject.ID},
+		Permission:   line.Permission,
+		Resource:     path[0],
 		PastDecision: &iamv1.PastDecision{ConsistencyToken: line.Token, DecisionTime: timestamppb.New(line.Time), Ancestors: path[1:]},
 	}, nil
 }

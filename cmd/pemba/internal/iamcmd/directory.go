@@ -19,7 +19,8 @@ func newWhoamiCommand(env *cli.Env) *cobra.Command {
 	var token string
 	var identity identityOptions
 	cmd := serverKeyCommand(env, &cobra.Command{
-		Use: "whoami", Short: "Print your identity, or the owner of an IAM token or API key",
+		Use:   "whoami",
+		Short: "Print your identity, or the owner of an IAM token or API key",
 		Long: `Print your identity and the organizations in which you have roles. With --token, print the owner
 of an IAM token or an API key, as a service would see it. If the server requires keys, this lookup
 needs one.`,

@@ -12,7 +12,8 @@ import (
 
 func newExportCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{organizationArg.optional().repeated()}, &cobra.Command{
-		Use: "export", Short: "Export organizations as a YAML file for \"pemba iam apply\"",
+		Use:   "export",
+		Short: "Export organizations as a YAML file for \"pemba iam apply\"",
 		Long: `Print a YAML file for "pemba iam apply" that declares the contents of the given
 organizations, or of all that the caller may view. For an operator, it also declares
 your services. The file contains no keys and no resources of your services, so it is not

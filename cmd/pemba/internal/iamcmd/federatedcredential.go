@@ -51,7 +51,8 @@ subject is the claim "sub" of the workload's ID tokens. It must match exactly.`,
 
 func newFederatedCredentialDeleteCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{
-		Use: "delete", Short: "Delete a federated credential and invalidate the tokens created with it",
+		Use:   "delete",
+		Short: "Delete a federated credential and invalidate the tokens created with it",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "deleting the credential", newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Delete,
 			&workloadpb.DeleteFederatedCredentialRequest{FederatedCredentialId: args[0]})

@@ -51,7 +51,8 @@ func newFederationCreateCommand(env *cli.Env) *cobra.Command {
 	var maxAge time.Duration
 	r := &samlpb.CreateFederationRequest{}
 	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
-		Use: "create --organization ORGANIZATION --issuer URL --client-id ID", Short: "Create a federation; print its ID",
+		Use:   "create --organization ORGANIZATION --issuer URL --client-id ID",
+		Short: "Create a federation; print its ID",
 		Long: `Create a federation whose users sign in with an OpenID Connect issuer. Register pemba there
 as a public client with PKCE and the redirect URI http://127.0.0.1/callback, with any port.`,
 		Example: "  pemba iam federation create staff --organization acme " +
@@ -95,7 +96,8 @@ func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	var maxAge time.Duration
 	r := &samlpb.UpdateFederationRequest{}
 	cmd := authenticatedCommand(env, arguments{federationArg}, &cobra.Command{
-		Use: "update", Short: "Update a federation or its identity provider",
+		Use:   "update",
+		Short: "Update a federation or its identity provider",
 		Long: `Update a federation or its identity provider. The issuer can sign in as any user, so to change
 the provider, you need permission to act as all users of the federation. The users, the group
 mapping and --create-users also apply to a new issuer, so change them first.

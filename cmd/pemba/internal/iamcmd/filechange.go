@@ -60,7 +60,9 @@ func (f fileServer) applyStep(ctx context.Context, step *iamfile.Step) error {
 	case iamfile.Link:
 		_, err = callOperation(ctx, f.Servers, step.Lines()[0], newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Create,
 			&workloadpb.CreateFederatedCredentialRequest{
-				ServiceAccountId: n.ID, FederationId: step.Credential.Federation.ID, ExternalSubjectId: step.Credential.Workload,
+				ServiceAccountId:  n.ID,
+				FederationId:      step.Credential.Federation.ID,
+				ExternalSubjectId: step.Credential.Workload,
 			})
 	case iamfile.Unlink:
 		_, err = callOperation(ctx, f.Servers, step.Lines()[0], newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Delete,
@@ -96,8 +98,14 @@ func (f fileServer) create(ctx context.Context, n *iamfile.Node) (string, error)
 		return createdID(op, err, &iampb.ServiceAccount{})
 	case iamfile.WorkloadFederation:
 		op, err := callOperation(ctx, f.Servers, action, newWorkloadFederations, oidcpb.FederationServiceClient.Create, &oidcpb.CreateFederationRequest{
-			FolderId: parentID, Name: n.Name, Description: description, Labels: labels,
-			Issuer: n.Text("issuer"), JwksUrl: n.Text("jwks_url"), Audiences: n.List("audiences"), Disabled: n.Bool("disabled"),
+			FolderId:    parentID,
+			Name:        n.Name,
+			Description: description,
+			Labels:      labels,
+			Issuer:      n.Text("issuer"),
+			JwksUrl:     n.Text("jwks_url"),
+			Audiences:   n.List("audiences"),
+			Disabled:    n.Bool("disabled"),
 		})
 		return createdID(op, err, &oidcpb.Federation{})
 	}
@@ -123,10 +131,17 @@ func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, a
 		return r.GetUser().GetId(), err
 	case iamfile.Federation:
 		op, err := callOperation(ctx, f.Servers, action, newFederations, samlpb.FederationServiceClient.Create, &samlpb.CreateFederationRequest{
-			OrganizationId: parentID, Name: n.Name, Description: description, Labels: labels,
-			AutoCreateAccountOnLogin: n.Bool("create_users"), CaseInsensitiveNameIds: n.Bool("ignore_case"), CookieMaxAge: loginAgeOf(n),
+			OrganizationId:           parentID,
+			Name:                     n.Name,
+			Description:              description,
+			Labels:                   labels,
+			AutoCreateAccountOnLogin: n.Bool("create_users"),
+			CaseInsensitiveNameIds:   n.Bool("ignore_case"),
+			CookieMaxAge:             loginAgeOf(n),
 			// Yandex Cloud's API requires SAML settings. They have no effect.
-			Issuer: cmp.Or(n.Text("issuer"), "none"), SsoUrl: cmp.Or(n.Text("issuer"), "none"), SsoBinding: samlpb.BindingType_REDIRECT,
+			Issuer:     cmp.Or(n.Text("issuer"), "none"),
+			SsoUrl:     cmp.Or(n.Text("issuer"), "none"),
+			SsoBinding: samlpb.BindingType_REDIRECT,
 		})
 		return createdID(op, err, &samlpb.Federation{})
 	case iamfile.FederatedUser:
@@ -214,8 +229,13 @@ func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string
 		}
 	case iamfile.WorkloadFederation:
 		_, err = callOperation(ctx, f.Servers, action, newWorkloadFederations, oidcpb.FederationServiceClient.Update, &oidcpb.UpdateFederationRequest{
-			FederationId: n.ID, UpdateMask: mask, Description: description, Labels: labels,
-			JwksUrl: n.Text("jwks_url"), Audiences: n.List("audiences"), Disabled: n.Bool("disabled"),
+			FederationId: n.ID,
+			UpdateMask:   mask,
+			Description:  description,
+			Labels:       labels,
+			JwksUrl:      n.Text("jwks_url"),
+			Audiences:    n.List("audiences"),
+			Disabled:     n.Bool("disabled"),
 		})
 	case iamfile.Federation:
 		err = f.updateFederation(ctx, n, fields)
@@ -241,8 +261,13 @@ func (f fileServer) updateFederation(ctx context.Context, n *iamfile.Node, field
 		return nil
 	}
 	_, err := callOperation(ctx, f.Servers, "updating "+n.String(), newFederations, samlpb.FederationServiceClient.Update, &samlpb.UpdateFederationRequest{
-		FederationId: n.ID, UpdateMask: mask, Description: n.Text("description"), Labels: n.Map("labels"),
-		AutoCreateAccountOnLogin: n.Bool("create_users"), CaseInsensitiveNameIds: n.Bool("ignore_case"), CookieMaxAge: loginAgeOf(n),
+		FederationId:             n.ID,
+		UpdateMask:               mask,
+		Description:              n.Text("description"),
+		Labels:                   n.Map("labels"),
+		AutoCreateAccountOnLogin: n.Bool("create_users"),
+		CaseInsensitiveNameIds:   n.Bool("ignore_case"),
+		CookieMaxAge:             loginAgeOf(n),
 	})
 	return err
 }
@@ -292,9 +317,14 @@ func (f fileServer) changeMembers(ctx context.Context, step *iamfile.Step) error
 func (f fileServer) changeBindings(ctx context.Context, step *iamfile.Step) error {
 	r := &iamv1.UpdateAccessBindingsRequest{Resource: resourceOfNode(step.Node)}
 	add := func(action iamv1.AccessBindingDelta_Action, g iamfile.Grant) {
-		r.AccessBindingDeltas = append(r.AccessBindingDeltas, &iamv1.AccessBindingDelta{Action: action, AccessBinding: &iamv1.AccessBinding{
-			RoleId: g.Role.RoleID(), Subject: &iamv1.Subject{Type: g.Subject.Type, Id: g.Subject.ID()}, ExpireTime: expiryMessage(g.ExpiresAt),
-		}})
+		r.AccessBindingDeltas = append(r.AccessBindingDeltas, &iamv1.AccessBindingDelta{
+			Action: action,
+			AccessBinding: &iamv1.AccessBinding{
+				RoleId:     g.Role.RoleID(),
+				Subject:    &iamv1.Subject{Type: g.Subject.Type, Id: g.Subject.ID()},
+				ExpireTime: expiryMessage(g.ExpiresAt),
+			},
+		})
 	}
 	for _, g := range step.Grant {
 		add(iamv1.AccessBindingDelta_ACTION_ADD, g)

@@ -51,8 +51,13 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 	// omits. Include the generation from that read, so that the request cannot overwrite a concurrent change.
 	generation, _ := n.Current["generation"].(int64)
 	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: &iamv1.IdentityProvider{
-		Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim"), GroupsClaim: n.Text("groups_claim"),
-		TrustEmail: n.Bool("trust_email"), ConsoleClientId: n.Text("console_client_id"), Generation: generation,
+		Issuer:          n.Text("issuer"),
+		ClientIds:       n.List("client_ids"),
+		NameClaim:       n.Text("name_claim"),
+		GroupsClaim:     n.Text("groups_claim"),
+		TrustEmail:      n.Bool("trust_email"),
+		ConsoleClientId: n.Text("console_client_id"),
+		Generation:      generation,
 	}}
 	hasSecret, isListed := n.Declared.Fields["has_console_client_secret"].(bool)
 	// A secret is valid for only one client at one issuer, so a different client needs a new secret. If

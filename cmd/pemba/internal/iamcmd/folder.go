@@ -39,11 +39,15 @@ func newFolderCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var cloud string
 	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
-		Use: "create --cloud CLOUD", Short: "Create a folder; print its ID",
+		Use:     "create --cloud CLOUD",
+		Short:   "Create a folder; print its ID",
 		Example: "  pemba iam folder create team-a --cloud acme/shop",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "creating the folder", newFolders, rmpb.FolderServiceClient.Create, &rmpb.CreateFolderRequest{
-			CloudId: cloud, Name: args[0], Description: meta.description, Labels: meta.labels,
+			CloudId:     cloud,
+			Name:        args[0],
+			Description: meta.description,
+			Labels:      meta.labels,
 		})
 		return printCreated(env.IO, op, err, &rmpb.Folder{})
 	})
@@ -61,7 +65,11 @@ func newFolderUpdateCommand(env *cli.Env) *cobra.Command {
 				return err
 			}
 			op, err := callOperation(ctx, s, "updating the folder", newFolders, rmpb.FolderServiceClient.Update, &rmpb.UpdateFolderRequest{
-				FolderId: args[0], UpdateMask: mask, Name: meta.name, Description: meta.description, Labels: meta.labels,
+				FolderId:    args[0],
+				UpdateMask:  mask,
+				Name:        meta.name,
+				Description: meta.description,
+				Labels:      meta.labels,
 			})
 			return printOperation(env.IO, op, err)
 		})
@@ -72,7 +80,8 @@ func newFolderUpdateCommand(env *cli.Env) *cobra.Command {
 func newFolderDeleteCommand(env *cli.Env) *cobra.Command {
 	var deletion deletionFlags
 	cmd := authenticatedCommand(env, arguments{folderArg}, &cobra.Command{
-		Use: "delete", Short: "Delete a folder with everything in it",
+		Use:   "delete",
+		Short: "Delete a folder with everything in it",
 		Long: `Delete a folder with everything in it: after one day, at the time in --after, or
 immediately with --now. Until then it is read-only, and "pemba iam operation cancel"
 cancels the deletion.`,

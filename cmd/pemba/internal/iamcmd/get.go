@@ -25,7 +25,8 @@ import (
 
 func newGetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{{placeholder: "RESOURCE|SUBJECT", resolve: resolver.resourceOrSubject}}, &cobra.Command{
-		Use: "get", Short: "Print a resource, a subject, a role or a key",
+		Use:   "get",
+		Short: "Print a resource, a subject, a role or a key",
 		Long: `Print the details of a resource or a subject. Besides the forms that "pemba iam --help" lists, it
 accepts role/ID for a predefined role, and key/ID for a key of any type. For a federation, it
 also prints the identity provider.`,

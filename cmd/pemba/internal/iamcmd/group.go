@@ -35,10 +35,14 @@ func newGroupCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var organization string
 	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
-		Use: "create --organization ORGANIZATION", Short: "Create a group; print its ID",
+		Use:   "create --organization ORGANIZATION",
+		Short: "Create a group; print its ID",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "creating the group", newGroups, ompb.GroupServiceClient.Create, &ompb.CreateGroupRequest{
-			OrganizationId: organization, Name: args[0], Description: meta.description, Labels: meta.labels,
+			OrganizationId: organization,
+			Name:           args[0],
+			Description:    meta.description,
+			Labels:         meta.labels,
 		})
 		return printCreated(env.IO, op, err, &ompb.Group{})
 	})
@@ -56,7 +60,11 @@ func newGroupUpdateCommand(env *cli.Env) *cobra.Command {
 				return err
 			}
 			op, err := callOperation(ctx, s, "updating the group", newGroups, ompb.GroupServiceClient.Update, &ompb.UpdateGroupRequest{
-				GroupId: args[0], UpdateMask: mask, Name: meta.name, Description: meta.description, Labels: meta.labels,
+				GroupId:     args[0],
+				UpdateMask:  mask,
+				Name:        meta.name,
+				Description: meta.description,
+				Labels:      meta.labels,
 			})
 			return printOperation(env.IO, op, err)
 		})
@@ -85,7 +93,8 @@ func newGroupMembersCommand(env *cli.Env) *cobra.Command {
 // newGroupMemberCommand returns "group add" or "group remove".
 func newGroupMemberCommand(env *cli.Env, verb, short string, action ompb.MemberDelta_MemberAction) *cobra.Command {
 	return authenticatedCommand(env, arguments{groupArg, subjectArg.repeated()}, &cobra.Command{
-		Use: verb, Short: short,
+		Use:     verb,
+		Short:   short,
 		Long:    short + ". Members are users and service accounts of the group's organization, written TYPE:NAME, TYPE:ID or ID. The change is atomic.",
 		Example: "  pemba iam group " + verb + " acme/developers userAccount:ann@example.com",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {

@@ -82,7 +82,8 @@ func newGroupMappingListCommand(env *cli.Env) *cobra.Command {
 
 func newGroupMappingItemCommand(env *cli.Env, verb, short string, action ompb.GroupMappingItemDelta_Action) *cobra.Command {
 	return authenticatedCommand(env, arguments{federationArg, groupArg, textArg("EXTERNAL").repeated()}, &cobra.Command{
-		Use: verb, Short: short,
+		Use:     verb,
+		Short:   short,
 		Long:    short + ".\nEXTERNAL is a value of the groups claim. Members added manually are kept.",
 		Example: "  pemba iam group-mapping " + verb + " acme/staff acme/developers engineering",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {

@@ -70,7 +70,8 @@ func newAdminCommand(env *cli.Env) *cobra.Command {
 
 func newRotateCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, nil, &cobra.Command{
-		Use: "rotate-signing-key", Short: "Rotate the key that signs IAM tokens; existing tokens stay valid",
+		Use:   "rotate-signing-key",
+		Short: "Rotate the key that signs IAM tokens; existing tokens stay valid",
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		reply, err := callMutation(ctx, s, "the rotation", newAdmin, iamv1.AdminServiceClient.RotateSigningKey, &iamv1.RotateSigningKeyRequest{})
 		return printChange(env.IO, reply, err)

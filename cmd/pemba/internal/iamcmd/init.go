@@ -18,7 +18,8 @@ import (
 
 func newMasterKeyCommand(stdio *cli.IO) *cobra.Command {
 	return &cobra.Command{
-		Use: "master-key", Short: "Create a master key",
+		Use:   "master-key",
+		Short: "Create a master key",
 		Long: `Create a master key and print it. It encrypts the secrets that the nodes replicate. Start
 all nodes with the same key: "pemba serve --iam-master-key-file". Keep a copy separate
 from your data backups, because the secrets cannot be read without it.`,
@@ -36,7 +37,8 @@ func newInitCommand(env *cli.Env) *cobra.Command {
 	var file string
 	bits := keyBits(2048)
 	cmd := &cobra.Command{
-		Use: "init --out FILE", Short: "Create the first organization, cloud, folder and service account",
+		Use:   "init --out FILE",
+		Short: "Create the first organization, cloud, folder and service account",
 		Long: `Create the first organization, cloud and folder, and a service account that owns them.
 The account's key is generated on this machine and written to a new file that only you
 can read; the server gets the public key. Yandex Cloud's tools accept this key file. If
@@ -104,8 +106,11 @@ func (f *keyFile) handleFailure(err error) error {
 	remote, isRemote := errors.AsType[*cli.RemoteError](err)
 	mayHaveSucceeded := f.existed || (isRemote && remote.MayHaveApplied) || errors.Is(err, context.Canceled)
 	if mayHaveSucceeded && failover.Reason(err) != apierr.IAMAlreadyInitialized {
-		return &cli.HintError{Err: err, OnSignal: true,
-			Hint: fmt.Sprintf("the outcome is unknown; rerun the same command, which continues with the key in %s", f.name)}
+		return &cli.HintError{
+			Err:      err,
+			OnSignal: true,
+			Hint:     fmt.Sprintf("the outcome is unknown; rerun the same command, which continues with the key in %s", f.name),
+		}
 	}
 	f.discard()
 	return err

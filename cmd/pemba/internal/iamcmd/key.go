@@ -52,7 +52,8 @@ type storedKey interface {
 func newKeyListCommand(env *cli.Env) *cobra.Command {
 	var only string
 	cmd := authenticatedCommand(env, arguments{accountArg.optional()}, &cobra.Command{
-		Use: "list", Short: "List a service account's keys (default: the caller's)",
+		Use:   "list",
+		Short: "List a service account's keys (default: the caller's)",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		types := []string{authorizedKey, apiKey, staticKey}
 		if only != "" {
@@ -127,7 +128,8 @@ type keyOptions struct {
 func newKeyCreateCommand(env *cli.Env) *cobra.Command {
 	o := &keyOptions{bits: 2048}
 	cmd := authenticatedCommand(env, nil, &cobra.Command{
-		Use: "create [--service-account ACCOUNT] [--type TYPE]", Short: "Create a key for a service account",
+		Use:   "create [--service-account ACCOUNT] [--type TYPE]",
+		Short: "Create a key for a service account",
 		Long: `Create a key for a service account. Its secret cannot be shown again. The types are:
 
   authorized  An RSA key, which clients exchange for IAM tokens. It is created on this machine
@@ -245,7 +247,8 @@ func printCredentials(stdio *cli.IO, reply proto.Message, comment, id, secret, s
 
 func newKeyDeleteCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("ID")}, &cobra.Command{
-		Use: "delete", Short: "Delete a key of any type, and invalidate the tokens created with it",
+		Use:   "delete",
+		Short: "Delete a key of any type, and invalidate the tokens created with it",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := deleteKey(ctx, s, args[0])
 		return printOperation(env.IO, op, err)

@@ -43,7 +43,8 @@ type loginOptions struct {
 func newLoginCommand(env *cli.Env) *cobra.Command {
 	o := &loginOptions{}
 	cmd := &cobra.Command{
-		Use: "login", Short: "Sign in as a user; other \"pemba iam\" commands then act as that user",
+		Use:   "login",
+		Short: "Sign in as a user; other \"pemba iam\" commands then act as that user",
 		Long: `Sign in with the identity provider of a federation or of user accounts. The command prints
 a URL to open in a browser on this machine. On a machine without a browser, use --device.
 The login is stored in a file that only you can read. It lasts until you run

@@ -152,7 +152,8 @@ func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Va
 		transport.TLSClientConfig = loader.Config()
 	}
 	web := &http.Client{
-		Timeout: s.Timeout, Transport: transport,
+		Timeout:   s.Timeout,
+		Transport: transport,
 		// Do not follow redirects, which could leak the token to another server.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}

@@ -24,7 +24,8 @@ func newOperationCommand(env *cli.Env) *cobra.Command {
 
 func newOperationListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
-		Use: "list", Short: "List the operations on a resource, newest first",
+		Use:   "list",
+		Short: "List the operations on a resource, newest first",
 		Long: `List the operations of the last 14 days on an organization, cloud, folder, service
 account, key or group, newest first.`,
 		Example: "  pemba iam operation list folder/acme/shop/production",

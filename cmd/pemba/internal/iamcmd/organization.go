@@ -37,7 +37,8 @@ func newOrganizationCreateCommand(env *cli.Env) *cobra.Command {
 	var file string
 	bits := keyBits(2048)
 	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
-		Use: "create --out FILE", Short: "Create another organization with a cloud, a folder and a service account",
+		Use:   "create --out FILE",
+		Short: "Create another organization with a cloud, a folder and a service account",
 		Long: `Create another organization with a cloud and a folder, and a service account that owns
 them. The account's key is generated on this machine and written to a new file that only
 you can read. You have no access to the organization without it. Only operators (the
@@ -70,7 +71,12 @@ func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {
 				return err
 			}
 			op, err := callOperation(ctx, s, "updating the organization", newOrganizations, ompb.OrganizationServiceClient.Update, &ompb.UpdateOrganizationRequest{
-				OrganizationId: args[0], UpdateMask: mask, Name: meta.name, Title: meta.title, Description: meta.description, Labels: meta.labels,
+				OrganizationId: args[0],
+				UpdateMask:     mask,
+				Name:           meta.name,
+				Title:          meta.title,
+				Description:    meta.description,
+				Labels:         meta.labels,
 			})
 			return printOperation(env.IO, op, err)
 		})
@@ -83,7 +89,8 @@ func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {
 func newOrganizationDeleteCommand(env *cli.Env) *cobra.Command {
 	var deletion deletionFlags
 	cmd := authenticatedCommand(env, arguments{organizationArg}, &cobra.Command{
-		Use: "delete", Short: "Delete an organization with everything in it",
+		Use:   "delete",
+		Short: "Delete an organization with everything in it",
 		Long: `Delete an organization with everything in it, and the users who belong to no other one:
 after one day, at the time in --after, or immediately with --now. Until then it is
 read-only, and "pemba iam operation cancel" cancels the deletion. Only operators (the

@@ -24,7 +24,8 @@ const providerChangeHelp = `Settings that you omit are unchanged, but a new issu
 func newProviderCommand(env *cli.Env) *cobra.Command {
 	var provider providerFlags
 	cmd := authenticatedCommand(env, nil, &cobra.Command{
-		Use: "provider", Short: "Print or change the identity provider of user accounts",
+		Use:   "provider",
+		Short: "Print or change the identity provider of user accounts",
 		Long: `Print the OpenID Connect issuer with which user accounts sign in, or change it with flags. It can
 sign in as every user account of every organization. A federation has its own issuer.
 ` + providerChangeHelp,

@@ -23,7 +23,8 @@ var newQuotas = quotapb.NewQuotaLimitServiceClient
 
 func newQuotaListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
-		Use: "list", Short: "List the quotas of a cloud or an organization with their usage",
+		Use:     "list",
+		Short:   "List the quotas of a cloud or an organization with their usage",
 		Example: "  pemba iam quota list cloud/acme/shop",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		resource, err := parseResource(args[0])
@@ -54,7 +55,9 @@ func quotasOf(ctx context.Context, s *cli.Servers, resource *iamv1.Resource) ([]
 	var denied error
 	for _, service := range services.GetServices() {
 		r, err := newQuotas(s).List(ctx, &quotapb.ListQuotaLimitsRequest{
-			Resource: &quotapb.Resource{Type: resource.GetKind(), Id: resource.GetId()}, Service: service.GetId(), PageSize: pageSize,
+			Resource: &quotapb.Resource{Type: resource.GetKind(), Id: resource.GetId()},
+			Service:  service.GetId(),
+			PageSize: pageSize,
 		})
 		if cli.CodeOf(err) == codes.PermissionDenied {
 			denied = cmp.Or(denied, err)
@@ -76,7 +79,8 @@ func numberText(n *wrapperspb.DoubleValue, absent string) string {
 
 func newQuotaSetCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{resourceArg, textArg("QUOTA"), textArg("LIMIT")}, &cobra.Command{
-		Use: "quota", Short: "Limit how many resources a cloud or an organization contains",
+		Use:   "quota",
+		Short: "Limit how many resources a cloud or an organization contains",
 		Long: `Limit how many resources of a kind a cloud or an organization contains. "none" removes the
 limit. If there are more resources than the limit allows, they are kept, but no new ones
 can be created. Only operators (the owners of the first organization) may do this.

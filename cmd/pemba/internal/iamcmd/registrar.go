@@ -39,7 +39,8 @@ func newRegistrarListCommand(env *cli.Env) *cobra.Command {
 
 func newRegistrarChangeCommand(env *cli.Env, verb, short string, change func(context.Context, *cli.Servers, *iamv1.Registrar) error) *cobra.Command {
 	return authenticatedCommand(env, arguments{textArg("SERVICE"), accountArg}, &cobra.Command{
-		Use: verb, Short: short,
+		Use:   verb,
+		Short: short,
 		Long: short + `, in all organizations.
 SERVICE is the part of a resource kind before the dot: compute owns compute.instance.
 Only operators (the owners of the first organization) may do this.`,

@@ -21,7 +21,8 @@ func newResourceCommand(env *cli.Env) *cobra.Command {
 
 func newResourceListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{parentArg, textArg("KIND")}, &cobra.Command{
-		Use: "list", Short: "List the registered resources of a kind in a parent",
+		Use:     "list",
+		Short:   "List the registered resources of a kind in a parent",
 		Example: "  pemba iam resource list folder/acme/shop/production compute.instance",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		parent, err := parseResource(args[0])
@@ -40,7 +41,8 @@ func newResourceListCommand(env *cli.Env) *cobra.Command {
 func newResourceRegisterCommand(env *cli.Env) *cobra.Command {
 	var parent, account, nodeAccount string
 	cmd := authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
-		Use: "register --parent PARENT", Short: "Register a resource of a service and its parent",
+		Use:   "register --parent PARENT",
+		Short: "Register a resource of a service and its parent",
 		Long: `Register a resource of a service with its parent. Then you can grant roles on it, and it
 inherits the access bindings of its parents. Only registrars of the service that owns the
 kind may do this ("pemba iam admin registrar add"), and operators, the owners of the first
@@ -72,7 +74,8 @@ func newResourceUpdateCommand(env *cli.Env) *cobra.Command {
 	var parent string
 	var cmd *cobra.Command
 	cmd = authenticatedCommand(env, arguments{resourceArg}, &cobra.Command{
-		Use: "update", Short: "Change the service account that a resource runs as, or move it; its access bindings stay",
+		Use:   "update",
+		Short: "Change the service account that a resource runs as, or move it; its access bindings stay",
 		Long: `Change the service account that a resource runs as, or move the resource and its descendants
 to another folder of its organization. They keep their own access bindings, and inherit
 those of the new folder instead of the old one. To move a resource, you must be allowed to

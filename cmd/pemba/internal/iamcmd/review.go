@@ -18,7 +18,8 @@ import (
 func newReviewCommand(env *cli.Env) *cobra.Command {
 	var maxAge, maxIdle time.Duration
 	cmd := &cobra.Command{
-		Use: "review", Short: "Find dangerous grants, and keys that are old or unused",
+		Use:   "review",
+		Short: "Find dangerous grants, and keys that are old or unused",
 		Long: `Review the security of organizations (by default, all in which you have a role). It lists
 service accounts with roles outside their folder and who can act as them, accounts with
 scopes, public access bindings, and keys that are old or unused. You must be allowed to

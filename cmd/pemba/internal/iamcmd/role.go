@@ -18,7 +18,8 @@ func newRoleCommand(env *cli.Env) *cobra.Command {
 func newRoleListCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.ListRolesRequest{PageSize: pageSize}
 	cmd := authenticatedCommand(env, arguments{organizationArg.optional()}, &cobra.Command{
-		Use: "list", Short: "List the custom roles of an organization, or all roles",
+		Use:   "list",
+		Short: "List the custom roles of an organization, or all roles",
 		Long: `List the custom roles of an organization. Without ORGANIZATION, list the predefined roles and
 the custom roles of your organizations. "pemba iam get role/NAME" prints the permissions of one.`,
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
@@ -36,7 +37,8 @@ the custom roles of your organizations. "pemba iam get role/NAME" prints the per
 func newRoleCreateCommand(env *cli.Env) *cobra.Command {
 	r := &iamv1.CreateRoleRequest{}
 	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
-		Use: "create --organization ORGANIZATION --permissions P,...", Short: "Create a custom role; print its ID",
+		Use:   "create --organization ORGANIZATION --permissions P,...",
+		Short: "Create a custom role; print its ID",
 		Long: `Create a custom role in an organization. The caller must have all its permissions on the
 organization.`,
 		Example: "  pemba iam role create deployer --organization acme --permissions compute.instances.update,compute.instances.restart",

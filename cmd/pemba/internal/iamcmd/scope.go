@@ -18,7 +18,8 @@ func newScopeCommand(env *cli.Env) *cobra.Command {
 
 func newScopeListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{organizationArg.optional()}, &cobra.Command{
-		Use: "list", Short: "List the service accounts that have scopes; only operators may omit the organization",
+		Use:     "list",
+		Short:   "List the service accounts that have scopes; only operators may omit the organization",
 		Example: "  pemba iam admin scope list",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return printRows(env.IO, "ACCOUNT NAME SCOPES TENANTS", func(token string) ([]*iamv1.AccountScopes, string, error) {
@@ -34,7 +35,8 @@ func newScopeListCommand(env *cli.Env) *cobra.Command {
 func newScopeSetCommand(env *cli.Env) *cobra.Command {
 	request := &iamv1.SetAccountScopesRequest{}
 	cmd := authenticatedCommand(env, arguments{accountArg}, &cobra.Command{
-		Use: "set --scopes SCOPES", Short: "Replace the scopes and tenants of a service account",
+		Use:   "set --scopes SCOPES",
+		Short: "Replace the scopes and tenants of a service account",
 		Long: `Replace the scopes and tenants of a service account. Its IAM tokens then work wherever a
 server key with these restrictions does. With the check scope, the tenant _iam allows
 Authenticate and Authorize, for all organizations. Users and groups cannot have scopes,

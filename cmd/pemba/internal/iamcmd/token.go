@@ -17,7 +17,8 @@ var newTokens = iampb.NewIamTokenServiceClient
 func newTokenCommand(env *cli.Env) *cobra.Command {
 	var account string
 	cmd := &cobra.Command{
-		Use: "token", Short: "Create or revoke an IAM token",
+		Use:   "token",
+		Short: "Create or revoke an IAM token",
 		Long: `Create an IAM token for the service account of --iam-key-file and print it. It is valid
 for up to 12 hours. --service-account creates one for another service account, which requires
 the permission iam.serviceAccounts.createToken on that account.`,
@@ -55,7 +56,8 @@ func printToken(stdio *cli.IO, created *iampb.CreateIamTokenResponse, err error)
 
 func newTokenRevokeCommand(env *cli.Env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "revoke TOKEN", Short: "Revoke an IAM token",
+		Use:   "revoke TOKEN",
+		Short: "Revoke an IAM token",
 		Long: `Revoke an IAM token on all nodes; "-" reads it from standard input. No permission is
 needed besides the token itself.`,
 		Args: cli.ExactArgs(1),

@@ -24,7 +24,8 @@ func newUserCommand(env *cli.Env) *cobra.Command {
 
 func newUserListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{{placeholder: "ORGANIZATION|federation/FEDERATION", resolve: resolver.userParent}}, &cobra.Command{
-		Use: "list", Short: "List the users of an organization or of a federation",
+		Use:     "list",
+		Short:   "List the users of an organization or of a federation",
 		Example: "  pemba iam user list acme\n  pemba iam user list federation/acme/staff",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		kind, id, _ := strings.Cut(args[0], "/")
@@ -52,7 +53,8 @@ func newUserAddCommand(env *cli.Env) *cobra.Command {
 	var organization, federation, email string
 	var cmd *cobra.Command
 	cmd = authenticatedCommand(env, arguments{textArg("LOGIN").repeated()}, &cobra.Command{
-		Use: "add (--organization ORGANIZATION | --federation FEDERATION)", Short: "Add a user to an organization, or users to a federation; print their IDs",
+		Use:   "add (--organization ORGANIZATION | --federation FEDERATION)",
+		Short: "Add a user to an organization, or users to a federation; print their IDs",
 		Long: `Add a user account to an organization, or users to a federation. They can then sign in, and
 you can grant roles to them. LOGIN is the user's name in the identity provider's ID tokens.`,
 		Example: "  pemba iam user add ann@example.com --organization acme\n  pemba iam user add ben@example.com eve@example.com --federation acme/staff",
@@ -105,7 +107,8 @@ func federationOf(ctx context.Context, s *cli.Servers, user, advice string) (str
 func newUserRemoveCommand(env *cli.Env) *cobra.Command {
 	var organization string
 	cmd := authenticatedCommand(env, arguments{userArg}, &cobra.Command{
-		Use: "remove", Short: "Remove a user and their access bindings from a federation or an organization",
+		Use:   "remove",
+		Short: "Remove a user and their access bindings from a federation or an organization",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		if organization != "" {
 			reply, err := callMutation(ctx, s, "removing the user", newAdmin, iamv1.AdminServiceClient.RemoveUser,

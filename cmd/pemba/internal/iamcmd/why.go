@@ -42,7 +42,8 @@ type whyOptions struct {
 func newWhyCommand(env *cli.Env) *cobra.Command {
 	o := &whyOptions{}
 	cmd := &cobra.Command{
-		Use: "why", Short: "Check whether a caller has a permission or a role on a resource, and explain why",
+		Use:   "why",
+		Short: "Check whether a caller has a permission or a role on a resource, and explain why",
 		Long: `Check whether a subject has a permission or a role on a resource. It prints allowed with the
 access bindings that allow it, nearest first, or denied with the smallest roles that would.
 SUBJECT defaults to you; system:allUsers is an anonymous caller. If a resource is not
@@ -176,7 +177,8 @@ func withName(r *iamv1.ExplainAccessResponse, text string) string {
 
 func newWhoCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, arguments{resourceArg, permissionArg.optional()}, &cobra.Command{
-		Use: "who", Short: "Print who has roles on a resource, or who has one permission or role",
+		Use:   "who",
+		Short: "Print who has roles on a resource, or who has one permission or role",
 		Long: `Print the access bindings of a resource and those that it inherits, nearest first, with the
 names of their subjects and resources. With PERMISSION, print the subjects that have this
 permission or role.`,
@@ -204,7 +206,8 @@ func newWhatCommand(env *cli.Env) *cobra.Command {
 	var permissions bool
 	var prefix, kind, permission string
 	cmd := &cobra.Command{
-		Use: "what", Short: "Print your roles everywhere, or the roles of a subject on a resource",
+		Use:   "what",
+		Short: "Print your roles everywhere, or the roles of a subject on a resource",
 		Long: `Print the access bindings that apply to a subject on a resource, nearest first: the role,
 the subject and the resource of the binding. SUBJECT defaults to the caller. Without
 RESOURCE, print your access bindings and those of your groups in all organizations.

@@ -71,7 +71,8 @@ func newWorkloadFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var r oidcpb.UpdateFederationRequest
 	cmd := authenticatedCommand(env, arguments{workloadFederationArg}, &cobra.Command{
-		Use: "update", Short: "Update a workload identity federation",
+		Use:   "update",
+		Short: "Update a workload identity federation",
 		Long: `Update a workload identity federation. To change the keys, add an audience or enable it,
 you must be allowed to act as every service account that is linked to it.`,
 	}, func(ctx context.Context, s *cli.Servers, args []string) (err error) {

@@ -59,7 +59,9 @@ func (m reference) accepts(s *symbol) bool {
 // cursor.
 func (q query) symbolItem(start int, s *symbol, probe *file) protocol.CompletionItem {
 	item := protocol.CompletionItem{
-		Label: s.name, Kind: icons[s.kind].completion, Detail: protocol.NewOptional(s.summary()),
+		Label:  s.name,
+		Kind:   icons[s.kind].completion,
+		Detail: protocol.NewOptional(s.summary()),
 		// The printer adds backquotes if the name needs them.
 		TextEdit: &protocol.TextEdit{Range: q.file.rangeOf(span{start, q.offset}), NewText: schema.PrintExpr(&schema.Ref{Name: s.name})},
 	}

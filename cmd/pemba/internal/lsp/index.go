@@ -101,8 +101,14 @@ func newIndex(f *file) *index {
 func (x *index) declare(owner *symbol, s schema.Statement, k kind, name string, pos schema.Pos, doc []string) *symbol {
 	extent := span{x.source.at(s.Start), x.source.at(s.End)}
 	declared := &symbol{
-		kind: k, name: name, file: x.file, owner: owner, doc: doc,
-		span: x.source.nameSpan(pos, name), extent: x.source.inFile(extent), code: strings.TrimSuffix(x.source.slice(extent), ";"),
+		kind:   k,
+		name:   name,
+		file:   x.file,
+		owner:  owner,
+		doc:    doc,
+		span:   x.source.nameSpan(pos, name),
+		extent: x.source.inFile(extent),
+		code:   strings.TrimSuffix(x.source.slice(extent), ";"),
 	}
 	switch {
 	case name == "":

@@ -122,7 +122,11 @@ var icons = map[kind]struct {
 func outline(q query) (any, error) {
 	entry := func(s *symbol, detail string) protocol.DocumentSymbol {
 		return protocol.DocumentSymbol{
-			Name: s.name, Detail: &detail, Kind: icons[s.kind].outline, Range: q.file.rangeOf(s.extent), SelectionRange: q.file.rangeOf(s.span),
+			Name:           s.name,
+			Detail:         &detail,
+			Kind:           icons[s.kind].outline,
+			Range:          q.file.rangeOf(s.extent),
+			SelectionRange: q.file.rangeOf(s.span),
 		}
 	}
 	var entries []protocol.DocumentSymbol

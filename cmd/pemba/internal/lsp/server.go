@@ -77,10 +77,16 @@ type server struct {
 func Serve(ctx context.Context, in io.Reader, out io.Writer, config Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	s := &server{
-		ctx: ctx, version: config.Version, logger: log.New(config.Log, "pemba lsp: ", 0), conn: newConn(in, out),
+		ctx:       ctx,
+		version:   config.Version,
+		logger:    log.New(config.Log, "pemba lsp: ", 0),
+		conn:      newConn(in, out),
 		workspace: workspace{allowExternalFiles: config.AllowExternalFiles, open: buffers{}, closed: map[string]*file{}, projects: map[*file]*project{}},
-		running:   map[uri.URI]*testRun{}, results: map[uri.URI]*testRun{}, published: map[uri.URI]report{},
-		slots: make(slots, max(1, runtime.GOMAXPROCS(0)/2)), finished: make(chan *testRun),
+		running:   map[uri.URI]*testRun{},
+		results:   map[uri.URI]*testRun{},
+		published: map[uri.URI]report{},
+		slots:     make(slots, max(1, runtime.GOMAXPROCS(0)/2)),
+		finished:  make(chan *testRun),
 	}
 	defer s.workers.Wait()
 	defer cancel()
@@ -284,7 +290,8 @@ func (s *server) initialized([]byte) (any, error) {
 	if s.hasWatchers {
 		watchers := []protocol.FileSystemWatcher{{GlobPattern: protocol.Pattern("**/*.{zed,fga,yaml,yml}")}}
 		s.conn.request("watch", protocol.MethodClientRegisterCapability, &protocol.RegistrationParams{Registrations: []protocol.Registration{{
-			ID: "watch", Method: protocol.MethodWorkspaceDidChangeWatchedFiles,
+			ID:              "watch",
+			Method:          protocol.MethodWorkspaceDidChangeWatchedFiles,
 			RegisterOptions: s.conn.encode(&protocol.DidChangeWatchedFilesRegistrationOptions{Watchers: watchers}),
 		}}})
 	}

@@ -49,12 +49,15 @@ func (b buffers) find(name string) (found *file) {
 // editor's buffers takes precedence over files on disk. They are safe to use from any goroutine.
 func (w *workspace) options() validationfile.Options {
 	open := maps.Clone(w.open)
-	return validationfile.Options{AllowExternalFiles: w.allowExternalFiles, Overlay: func(name string) (string, bool) {
-		if f := open.find(name); f != nil {
-			return f.content, true
-		}
-		return "", false
-	}}
+	return validationfile.Options{
+		AllowExternalFiles: w.allowExternalFiles,
+		Overlay: func(name string) (string, bool) {
+			if f := open.find(name); f != nil {
+				return f.content, true
+			}
+			return "", false
+		},
+	}
 }
 
 // put adds or replaces a buffer.

@@ -43,9 +43,16 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 		return Result{}, err
 	}
 	constraints := &pb.Constraints{SingleRelations: stored.Single, AcyclicRelations: stored.Acyclic, Invariants: stored.Never}
-	r := restore{client: c, counter: counter, request: &internalpb.BeginRestoreRequest{
-		Tenant: newName, Source: archiveID(&archive.Manifest, oldName), Schema: string(schemaText), ConsistencyTokens: authz.NewestTokens(data, view),
-	}}
+	r := restore{
+		client:  c,
+		counter: counter,
+		request: &internalpb.BeginRestoreRequest{
+			Tenant:            newName,
+			Source:            archiveID(&archive.Manifest, oldName),
+			Schema:            string(schemaText),
+			ConsistencyTokens: authz.NewestTokens(data, view),
+		},
+	}
 	if st, ok := authz.OpenFGAStoreAt(view); ok {
 		r.request.Store = &internalpb.Store{Name: st.Name, CreateTime: timestamppb.New(st.Created)}
 	} else {
@@ -60,7 +67,10 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 		restored.ReleasedShapes, restored.MaxAge = s.ReleasedShapes, durationpb.New(s.MaxAge)
 		for shape, q := range s.Queries {
 			restored.Queries = append(restored.Queries, &internalpb.RestoredSync_Query{
-				Shape: shape, HasRelation: q.HasRelation, HasCaveat: q.HasCaveat, HasExpiration: q.HasExpiration,
+				Shape:         shape,
+				HasRelation:   q.HasRelation,
+				HasCaveat:     q.HasCaveat,
+				HasExpiration: q.HasExpiration,
 			})
 		}
 		r.request.Syncs = append(r.request.Syncs, restored)

@@ -37,8 +37,13 @@ type followers struct {
 // failed.
 func (g *migration) follow(ctx context.Context) (isReady bool) {
 	f := &followers{
-		migration: g, slots: make(chan struct{}, g.config.Parallel), copied: make(chan *tenantMigration), ended: make(chan *tenantMigration),
-		running: map[*tenantMigration]context.CancelFunc{}, copying: map[*tenantMigration]bool{}, isReported: map[*tenantMigration]bool{},
+		migration:  g,
+		slots:      make(chan struct{}, g.config.Parallel),
+		copied:     make(chan *tenantMigration),
+		ended:      make(chan *tenantMigration),
+		running:    map[*tenantMigration]context.CancelFunc{},
+		copying:    map[*tenantMigration]bool{},
+		isReported: map[*tenantMigration]bool{},
 	}
 	defer f.wait()
 	refresh := time.NewTimer(refreshInterval)

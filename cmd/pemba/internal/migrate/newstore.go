@@ -22,9 +22,15 @@ func CreateStore(ctx context.Context, c *client.Client, id, name string, m authz
 	// A restore resumes an interrupted one that has the same source ID. Prevent that with a unique ID, since
 	// the earlier call may have had different content.
 	source := "store-file:" + ulid.Make().String()
-	r := restore{client: c, counter: counter, request: &internalpb.BeginRestoreRequest{
-		Tenant: id, Source: source, Store: &internalpb.Store{Name: name, CreateTime: timestamppb.Now()},
-	}}
+	r := restore{
+		client:  c,
+		counter: counter,
+		request: &internalpb.BeginRestoreRequest{
+			Tenant: id,
+			Source: source,
+			Store:  &internalpb.Store{Name: name, CreateTime: timestamppb.Now()},
+		},
+	}
 	if err := r.begin(ctx); err != nil {
 		return Result{}, err
 	}

@@ -199,7 +199,10 @@ func (c *openFGAClient) read(ctx context.Context, store string, filter *fga.Read
 		err := eachPage(func(token string) (string, error) {
 			page := &fga.ReadResponse{}
 			request := &fga.ReadRequest{
-				TupleKey: filter, PageSize: wrapperspb.Int32(openFGAPageSize), ContinuationToken: token, Consistency: fga.ConsistencyPreference_HIGHER_CONSISTENCY,
+				TupleKey:          filter,
+				PageSize:          wrapperspb.Int32(openFGAPageSize),
+				ContinuationToken: token,
+				Consistency:       fga.ConsistencyPreference_HIGHER_CONSISTENCY,
 			}
 			if err := c.call(ctx, "/stores/"+store+"/read", request, page); err != nil {
 				return "", err

@@ -53,7 +53,10 @@ func (r restore) importTuples(ctx context.Context, tuples iter.Seq2[tuple.Tuple,
 	}
 	// Any order is safe, because the tenant serves no requests yet.
 	plan, err := bulk.NewUnorderedPlan(r.client, source, bulk.Config{
-		Tenant: r.request.GetTenant(), BatchSize: batchSize, AllowUnsafe: true, AllowEpochExpiry: true,
+		Tenant:           r.request.GetTenant(),
+		BatchSize:        batchSize,
+		AllowUnsafe:      true,
+		AllowEpochExpiry: true,
 		Progress: func(p bulk.Progress) {
 			r.counter.Begin(int64(p.Resumed))
 			r.counter.Show(int64(p.Written))

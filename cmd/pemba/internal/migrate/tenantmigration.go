@@ -145,9 +145,17 @@ func (m *tenantMigration) copy(ctx context.Context, state *snapshot, exists bool
 	g := m.migration
 	m.renewClaim("")
 	clear(m.copiedModels)
-	r := restore{client: g.client, counter: &sharedCounter{total: &g.counters.written}, request: &internalpb.BeginRestoreRequest{
-		Tenant: m.tenant, Source: g.server.id, Schema: state.schema, Store: state.store, MigrationRunId: string(m.claim),
-	}}
+	r := restore{
+		client:  g.client,
+		counter: &sharedCounter{total: &g.counters.written},
+		request: &internalpb.BeginRestoreRequest{
+			Tenant:         m.tenant,
+			Source:         g.server.id,
+			Schema:         state.schema,
+			Store:          state.store,
+			MigrationRunId: string(m.claim),
+		},
+	}
 	if exists {
 		// Try to begin the restore before deleting anything. That detects an invalid schema, or a restore
 		// from other data that is already in progress.

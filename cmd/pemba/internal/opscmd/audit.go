@@ -94,12 +94,19 @@ func (o *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	}
 	o.out = cli.NewBuffer(o.env.Out)
 	stream := &client.Stream[pb.AuditServiceClient, pb.ReadAuditTrailRequest, pb.ReadAuditTrailResponse]{
-		Stub: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: o.print,
+		Stub:   pb.NewAuditServiceClient,
+		Method: pb.AuditServiceClient.ReadAuditTrail,
+		Handle: o.print,
 		// Messages can be very large, because a transaction is never split across messages.
 		CallOptions: []grpc.CallOption{grpc.MaxCallRecvMsgSize(1 << 30)},
 		NextRequest: func() *pb.ReadAuditTrailRequest {
 			r := &pb.ReadAuditTrailRequest{
-				Tenant: o.tenant, Caller: o.caller, Cursor: o.cursor, Follow: o.follow, StartTime: o.since.Proto(), EndTime: o.until.Proto(),
+				Tenant:    o.tenant,
+				Caller:    o.caller,
+				Cursor:    o.cursor,
+				Follow:    o.follow,
+				StartTime: o.since.Proto(),
+				EndTime:   o.until.Proto(),
 			}
 			if o.object != "" {
 				r.Object = &pb.Object{Type: object.Type, Id: object.ID}
@@ -288,11 +295,24 @@ var recordKinds = map[pb.AuditRecord_Kind]audit.Kind{
 // recordFrom converts an audit record from its protobuf form to an audit.Record, in which tuples are strings.
 func recordFrom(p *pb.AuditRecord) audit.Record {
 	r := audit.Record{
-		ID: p.GetId(), Kind: recordKinds[p.GetKind()], Time: p.GetEventTime().AsTime(), Revision: p.GetRevision(), Tenant: p.GetTenant(), Caller: p.GetCaller(),
-		Address: p.GetCallerAddress(), RequestID: p.GetRequestId(), Records: p.GetRecordKeys(), Schema: p.GetSchema(),
-		Event: p.GetIamEvent(), After: p.GetGapStartRevision(),
-		TokenBefore: p.GetStartToken(), TokenAfter: p.GetEndToken(), Message: p.GetTimeResetMessage(), CorrelationID: p.GetCorrelationId(),
-		Reason: p.GetChangeReason(), Metadata: p.GetMetadataJson(),
+		ID:                 p.GetId(),
+		Kind:               recordKinds[p.GetKind()],
+		Time:               p.GetEventTime().AsTime(),
+		Revision:           p.GetRevision(),
+		Tenant:             p.GetTenant(),
+		Caller:             p.GetCaller(),
+		Address:            p.GetCallerAddress(),
+		RequestID:          p.GetRequestId(),
+		Records:            p.GetRecordKeys(),
+		Schema:             p.GetSchema(),
+		Event:              p.GetIamEvent(),
+		After:              p.GetGapStartRevision(),
+		TokenBefore:        p.GetStartToken(),
+		TokenAfter:         p.GetEndToken(),
+		Message:            p.GetTimeResetMessage(),
+		CorrelationID:      p.GetCorrelationId(),
+		Reason:             p.GetChangeReason(),
+		Metadata:           p.GetMetadataJson(),
 		IsMetadataCut:      p.GetKind() == pb.AuditRecord_KIND_WRITE && !p.GetMetadataComplete(),
 		HasOmittedContexts: p.GetKind() == pb.AuditRecord_KIND_WRITE && !p.GetContextsComplete(),
 	}

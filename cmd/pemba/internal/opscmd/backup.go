@@ -142,8 +142,16 @@ type manifestJSON struct {
 
 func jsonManifest(m *backup.Manifest) manifestJSON {
 	return manifestJSON{
-		ClusterID: m.Cluster, Incarnation: m.Incarnation, Revision: m.Revision, Time: m.Time, FeatureLevel: m.Level, Version: m.Version,
-		IsSingleTenant: m.Partial, MasterKey: m.MasterKey, IsEncrypted: m.Encrypted, Tuples: m.Tuples,
+		ClusterID:      m.Cluster,
+		Incarnation:    m.Incarnation,
+		Revision:       m.Revision,
+		Time:           m.Time,
+		FeatureLevel:   m.Level,
+		Version:        m.Version,
+		IsSingleTenant: m.Partial,
+		MasterKey:      m.MasterKey,
+		IsEncrypted:    m.Encrypted,
+		Tuples:         m.Tuples,
 	}
 }
 
@@ -183,7 +191,8 @@ func (b *backupOptions) destination() (storage backup.Storage, name string, err 
 func receiveBackup(ctx context.Context, s *cli.Servers, tenant string, w io.Writer, p *cli.Progress) error {
 	var count int64
 	stream := &client.Stream[pb.ClusterServiceClient, pb.BackupRequest, pb.BackupResponse]{
-		Stub: pb.NewClusterServiceClient, Method: pb.ClusterServiceClient.Backup,
+		Stub:   pb.NewClusterServiceClient,
+		Method: pb.ClusterServiceClient.Backup,
 		Handle: func(reply *pb.BackupResponse) error {
 			n, err := w.Write(reply.GetData())
 			count += int64(n)

@@ -83,7 +83,10 @@ func batchItem(line, caveatContext string) (*pb.BatchCheckItem, error) {
 		return nil, err
 	}
 	return &pb.BatchCheckItem{
-		Object: tuplepb.Object(q.Object), Permission: q.Relation, Subject: tuplepb.Subject(q.Subject), ContextJson: caveatContext,
+		Object:      tuplepb.Object(q.Object),
+		Permission:  q.Relation,
+		Subject:     tuplepb.Subject(q.Subject),
+		ContextJson: caveatContext,
 	}, nil
 }
 

@@ -71,8 +71,13 @@ func (o *checkOptions) request(tenant string, args []string) (*pb.CheckRequest, 
 	}
 	consistency, contextual, err := o.messages()
 	return &pb.CheckRequest{
-		Tenant: tenant, Object: tuplepb.Object(q.Object), Permission: q.Relation, Subject: tuplepb.Subject(q.Subject),
-		ContextJson: o.context, ContextualTuples: contextual, Consistency: consistency,
+		Tenant:           tenant,
+		Object:           tuplepb.Object(q.Object),
+		Permission:       q.Relation,
+		Subject:          tuplepb.Subject(q.Subject),
+		ContextJson:      o.context,
+		ContextualTuples: contextual,
+		Consistency:      consistency,
 	}, err
 }
 

@@ -20,8 +20,14 @@ func (o *whyOptions) expand(ctx context.Context, env *cli.Env, s *cli.Servers, a
 		return err
 	}
 	reply, err := pb.NewPermissionServiceClient(s).Expand(ctx, &pb.ExpandRequest{
-		Tenant: env.Tenant, Object: tuplepb.Object(object), Permission: args[1], ContextJson: o.context,
-		ContextualTuples: contextual, Consistency: consistency, Depth: o.depth, MaxNodes: o.maxNodes,
+		Tenant:           env.Tenant,
+		Object:           tuplepb.Object(object),
+		Permission:       args[1],
+		ContextJson:      o.context,
+		ContextualTuples: contextual,
+		Consistency:      consistency,
+		Depth:            o.depth,
+		MaxNodes:         o.maxNodes,
 	})
 	if err != nil {
 		return err

@@ -139,8 +139,16 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 	name := func(id string) string { return tuple.Subject{Type: typ, ID: id, Relation: relation}.String() }
 	l := &list{env: env, onlyCounts: o.count, subjects: true, name: name}
 	return l.printAll(s, client.InternalOf(s.Client).ListSubjects(ctx, client.SubjectQuery{
-		Object: object, Permission: args[1], SubjectType: typ, SubjectRelation: relation,
-		IDPrefix: r.IDPrefix, Context: r.Context, ContextualTuples: r.ContextualTuples, Consistency: r.Consistency, Limit: r.Limit,
-		IncludeConditional: r.IncludeConditional, IncludeErrors: r.IncludeErrors,
+		Object:             object,
+		Permission:         args[1],
+		SubjectType:        typ,
+		SubjectRelation:    relation,
+		IDPrefix:           r.IDPrefix,
+		Context:            r.Context,
+		ContextualTuples:   r.ContextualTuples,
+		Consistency:        r.Consistency,
+		Limit:              r.Limit,
+		IncludeConditional: r.IncludeConditional,
+		IncludeErrors:      r.IncludeErrors,
 	}, &l.page))
 }

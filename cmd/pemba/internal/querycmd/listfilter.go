@@ -67,8 +67,16 @@ func listFilter(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 		return err
 	}
 	reply, err := pb.NewPermissionServiceClient(s).GetRowFilter(ctx, &pb.GetRowFilterRequest{
-		Tenant: env.Tenant, Type: args[0], Permission: args[1], Subject: tuplepb.Subject(subject), Columns: o.columns, Within: within, MaxValues: o.maxValues,
-		ContextJson: o.context, ContextualTuples: contextual, Consistency: consistency,
+		Tenant:           env.Tenant,
+		Type:             args[0],
+		Permission:       args[1],
+		Subject:          tuplepb.Subject(subject),
+		Columns:          o.columns,
+		Within:           within,
+		MaxValues:        o.maxValues,
+		ContextJson:      o.context,
+		ContextualTuples: contextual,
+		Consistency:      consistency,
 	})
 	switch {
 	case err != nil:

@@ -63,8 +63,12 @@ func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.ListResult, err
 	if l.env.JSON {
 		// Flush reports the error of this write.
 		_ = cli.PrintJSON(out, listSummary{
-			Results: count, Token: l.page.ConsistencyToken, Time: l.page.DecisionTime, IsComplete: l.page.Cursor == "",
-			Omitted: l.page.OmittedCount, Missing: l.page.MissingContext,
+			Results:    count,
+			Token:      l.page.ConsistencyToken,
+			Time:       l.page.DecisionTime,
+			IsComplete: l.page.Cursor == "",
+			Omitted:    l.page.OmittedCount,
+			Missing:    l.page.MissingContext,
 		})
 	} else if l.onlyCounts {
 		fmt.Fprintln(out, count)

@@ -53,9 +53,14 @@ func listPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 		return err
 	}
 	reply, err := pb.NewPermissionServiceClient(s).ListPermissions(ctx, &pb.ListPermissionsRequest{
-		Tenant: env.Tenant, Object: tuplepb.Object(object), Subject: tuplepb.Subject(subject),
-		ContextJson: o.context, ContextualTuples: contextual, Consistency: consistency,
-		IncludeConditional: o.includeConditional, IncludeErrors: o.includeErrors,
+		Tenant:             env.Tenant,
+		Object:             tuplepb.Object(object),
+		Subject:            tuplepb.Subject(subject),
+		ContextJson:        o.context,
+		ContextualTuples:   contextual,
+		Consistency:        consistency,
+		IncludeConditional: o.includeConditional,
+		IncludeErrors:      o.includeErrors,
 	})
 	switch {
 	case err != nil:

@@ -39,8 +39,10 @@ type batchResultJSON struct {
 
 func jsonDecision(a checkResult) decisionJSON {
 	j := decisionJSON{
-		Decision: cli.DecisionName(a.GetDecision()), Missing: a.GetMissingContext(),
-		Steps: a.GetCost().GetSteps(), Reads: a.GetCost().GetReads(),
+		Decision: cli.DecisionName(a.GetDecision()),
+		Missing:  a.GetMissingContext(),
+		Steps:    a.GetCost().GetSteps(),
+		Reads:    a.GetCost().GetReads(),
 	}
 	// Add the token and the time if they are available. Individual batch results do not have them.
 	if r, ok := a.(interface {

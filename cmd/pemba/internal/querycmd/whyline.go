@@ -53,8 +53,13 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 		line.Subject.ID = "anybody-" + rand.Text()[:8]
 	}
 	check := &pb.CheckRequest{
-		Tenant: line.Tenant, Object: tuplepb.Object(line.Object), Permission: line.Permission, Subject: tuplepb.Subject(line.Subject),
-		ContextJson: line.Context, ContextualTuples: tuplepb.Tuples(line.Contextual), Consistency: cli.Exactly(line.Token),
+		Tenant:           line.Tenant,
+		Object:           tuplepb.Object(line.Object),
+		Permission:       line.Permission,
+		Subject:          tuplepb.Subject(line.Subject),
+		ContextJson:      line.Context,
+		ContextualTuples: tuplepb.Tuples(line.Contextual),
+		Consistency:      cli.Exactly(line.Token),
 	}
 	switch hasFlags := o.context != "" || len(o.contextual) > 0; {
 	case hasFlags && !line.IsContextOmitted:
@@ -69,7 +74,11 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 		cli.Warnf(env.Err, "the context of the check was not recorded; supply it with --context and --contextual-tuple")
 	}
 	request := &pb.ExplainRequest{
-		Check: check, IncludeRemedies: !o.tree, IncludeOrigins: o.audit, DecisionTime: timestamppb.New(line.Time), OpenfgaModelId: line.Model,
+		Check:           check,
+		IncludeRemedies: !o.tree,
+		IncludeOrigins:  o.audit,
+		DecisionTime:    timestamppb.New(line.Time),
+		OpenfgaModelId:  line.Model,
 	}
 	reply, err := requestExplanation(ctx, env.IO, s, request)
 	switch result := reply.GetResult(); {

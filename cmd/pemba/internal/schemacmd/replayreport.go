@@ -71,8 +71,12 @@ type replayGroup struct {
 func (r *replayReport) add(line *decisionlog.Line, before, after, reason string) {
 	isCheck := line.Kind == decisionlog.KindCheck
 	key := replayKey{
-		Caller: line.Caller, Permission: line.Object.Type + "#" + line.Permission,
-		Before: before, After: after, Reason: reason, IsContextOmitted: isCheck && line.IsContextOmitted,
+		Caller:           line.Caller,
+		Permission:       line.Object.Type + "#" + line.Permission,
+		Before:           before,
+		After:            after,
+		Reason:           reason,
+		IsContextOmitted: isCheck && line.IsContextOmitted,
 	}
 	g := r.groups[key]
 	if g == nil {

@@ -102,7 +102,10 @@ func (r *schemaReplay) isRemoved(typ, name string) bool {
 // addCheck adds a recorded check to the batch, and sends the batch if it is full.
 func (r *schemaReplay) addCheck(ctx context.Context, line decisionlog.Line) error {
 	c := &pb.DiffChecksRequest_Check{Item: &pb.BatchCheckItem{
-		Object: tuplepb.Object(line.Object), Permission: line.Permission, Subject: tuplepb.Subject(line.Subject), ContextJson: line.Context,
+		Object:      tuplepb.Object(line.Object),
+		Permission:  line.Permission,
+		Subject:     tuplepb.Subject(line.Subject),
+		ContextJson: line.Context,
 	}}
 	c.ContextualTuples = tuplepb.Tuples(line.Contextual)
 	if line.IsContextOmitted {

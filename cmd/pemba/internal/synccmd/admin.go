@@ -24,7 +24,11 @@ func serveAdmin(addr string, handler http.Handler, log *slog.Logger) (stop func(
 	}
 	log.Info("serving metrics and probes", "addr", listener.Addr().String())
 	server := &http.Server{
-		Handler: handler, ReadHeaderTimeout: 10 * time.Second, WriteTimeout: time.Minute, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10,
+		Handler:           handler,
+		ReadHeaderTimeout: 10 * time.Second,
+		WriteTimeout:      time.Minute,
+		IdleTimeout:       2 * time.Minute,
+		MaxHeaderBytes:    64 << 10,
 	}
 	done := make(chan struct{})
 	go func() {

@@ -71,8 +71,13 @@ func (f *followCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 	}
 	log := f.env.NewLogger(slog.LevelInfo, f.logFormat == "json" || f.env.JSON)
 	follower := dbsync.NewFollower(s.Client, dbsync.FollowerConfig{
-		Name: name, Database: f.database.config, MaxDelete: f.overrides.MaxDelete, AllowNewDatabase: f.overrides.AllowNewDatabase,
-		CompareEvery: f.compareEvery, Takeover: f.takeover, Log: log,
+		Name:             name,
+		Database:         f.database.config,
+		MaxDelete:        f.overrides.MaxDelete,
+		AllowNewDatabase: f.overrides.AllowNewDatabase,
+		CompareEvery:     f.compareEvery,
+		Takeover:         f.takeover,
+		Log:              log,
 	})
 	if f.adminAddr != "" {
 		stop, err := serveAdmin(f.adminAddr, newAdminHandler(name, follower.Status, f.env.LogMetrics()), log)

@@ -155,8 +155,14 @@ func (f *File) addPlain(text string, isUnfinished bool, api API) error {
 		f.add(nil, skip("checks with contextual tuples, which SpiceDB does not have"))
 	default:
 		f.add([]Query{{
-			Op: bench.Check, Tenant: line.Tenant, Model: line.Model, Object: line.Object, Permission: line.Permission, Subject: line.Subject,
-			Context: line.Context, Contextual: line.Contextual,
+			Op:         bench.Check,
+			Tenant:     line.Tenant,
+			Model:      line.Model,
+			Object:     line.Object,
+			Permission: line.Permission,
+			Subject:    line.Subject,
+			Context:    line.Context,
+			Contextual: line.Contextual,
 		}}, nil)
 	}
 	return nil

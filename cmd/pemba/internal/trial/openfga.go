@@ -138,19 +138,31 @@ func openFGARequest(q Query) (method string, request proto.Message, err error) {
 			method = "streamed-list-objects"
 		}
 		return method, &fga.ListObjectsRequest{
-			Type: q.Object.Type, Relation: q.Permission, User: q.Subject.String(),
-			AuthorizationModelId: q.Model, Context: context, ContextualTuples: contextual, Consistency: consistency,
+			Type:                 q.Object.Type,
+			Relation:             q.Permission,
+			User:                 q.Subject.String(),
+			AuthorizationModelId: q.Model,
+			Context:              context,
+			ContextualTuples:     contextual,
+			Consistency:          consistency,
 		}, nil
 	case bench.ListSubjects:
 		return "list-users", &fga.ListUsersRequest{
-			Object: &fga.Object{Type: q.Object.Type, Id: q.Object.ID}, Relation: q.Permission,
+			Object:               &fga.Object{Type: q.Object.Type, Id: q.Object.ID},
+			Relation:             q.Permission,
 			UserFilters:          []*fga.UserTypeFilter{{Type: q.Subject.Type, Relation: q.Subject.Relation}},
-			AuthorizationModelId: q.Model, Context: context, ContextualTuples: contextual.GetTupleKeys(), Consistency: consistency,
+			AuthorizationModelId: q.Model,
+			Context:              context,
+			ContextualTuples:     contextual.GetTupleKeys(),
+			Consistency:          consistency,
 		}, nil
 	}
 	return "check", &fga.CheckRequest{
 		TupleKey:             &fga.CheckRequestTupleKey{Object: q.Object.String(), Relation: q.Permission, User: q.Subject.String()},
-		AuthorizationModelId: q.Model, Context: context, ContextualTuples: contextual, Consistency: consistency,
+		AuthorizationModelId: q.Model,
+		Context:              context,
+		ContextualTuples:     contextual,
+		Consistency:          consistency,
 	}, nil
 }
 

@@ -121,8 +121,11 @@ func openFGAQuery(op bench.Op, scope openFGAScope, context *structpb.Struct, con
 	}
 	for _, key := range contextual {
 		q.Contextual = append(q.Contextual, tuple.Tuple{
-			Object: splitObject(key.GetObject()), Relation: key.GetRelation(), Subject: splitSubject(key.GetUser()),
-			Caveat: key.GetCondition().GetName(), Context: contextText(key.GetCondition().GetContext()),
+			Object:   splitObject(key.GetObject()),
+			Relation: key.GetRelation(),
+			Subject:  splitSubject(key.GetUser()),
+			Caveat:   key.GetCondition().GetName(),
+			Context:  contextText(key.GetCondition().GetContext()),
 		})
 	}
 	return q

@@ -212,8 +212,15 @@ func figuresOf(results []*result) Figures {
 		}
 	}
 	return Figures{
-		Queries: len(results), Equal: counts[equal], Different: counts[different], Changing: counts[changing], Failed: counts[failed],
-		Unverified: counts[unverified], Timed: len(times[Peer]), Peer: latencyOf(times[Peer]), Pemba: latencyOf(times[Pemba]),
+		Queries:    len(results),
+		Equal:      counts[equal],
+		Different:  counts[different],
+		Changing:   counts[changing],
+		Failed:     counts[failed],
+		Unverified: counts[unverified],
+		Timed:      len(times[Peer]),
+		Peer:       latencyOf(times[Peer]),
+		Pemba:      latencyOf(times[Pemba]),
 	}
 }
 
@@ -258,8 +265,15 @@ func (r reply) timing() Timing {
 
 func (s *suspect) difference() Difference {
 	d := Difference{
-		Check: s.check, Query: s.check.String(), Tenant: s.check.Tenant, Model: s.check.Model, Context: s.check.Context,
-		Peer: s.decisions[Peer], Pemba: s.decisions[Pemba], Explanation: s.explanation, Rejection: s.rejection,
+		Check:       s.check,
+		Query:       s.check.String(),
+		Tenant:      s.check.Tenant,
+		Model:       s.check.Model,
+		Context:     s.check.Context,
+		Peer:        s.decisions[Peer],
+		Pemba:       s.decisions[Pemba],
+		Explanation: s.explanation,
+		Rejection:   s.rejection,
 	}
 	for _, t := range s.check.Contextual {
 		d.Contextual = append(d.Contextual, t.String())

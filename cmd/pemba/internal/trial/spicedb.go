@@ -70,7 +70,12 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, q Q
 	switch q.Op {
 	case bench.ListObjects:
 		stream, err := service.LookupResources(ctx, &v1.LookupResourcesRequest{
-			ResourceObjectType: q.Object.Type, Permission: q.Permission, Subject: subject, Context: context, Consistency: consistency, OptionalLimit: q.Limit,
+			ResourceObjectType: q.Object.Type,
+			Permission:         q.Permission,
+			Subject:            subject,
+			Context:            context,
+			Consistency:        consistency,
+			OptionalLimit:      q.Limit,
 		})
 		if err == nil {
 			err = receiveAll(stream, func(m *v1.LookupResourcesResponse) error {
@@ -80,8 +85,12 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, q Q
 		return response, err
 	case bench.ListSubjects:
 		stream, err := service.LookupSubjects(ctx, &v1.LookupSubjectsRequest{
-			Resource: object, Permission: q.Permission, SubjectObjectType: q.Subject.Type, OptionalSubjectRelation: q.Subject.Relation,
-			Context: context, Consistency: consistency,
+			Resource:                object,
+			Permission:              q.Permission,
+			SubjectObjectType:       q.Subject.Type,
+			OptionalSubjectRelation: q.Subject.Relation,
+			Context:                 context,
+			Consistency:             consistency,
 		})
 		if err == nil {
 			err = receiveAll(stream, response.addSubject)
@@ -89,7 +98,11 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, q Q
 		return response, err
 	}
 	reply, err := service.CheckPermission(ctx, &v1.CheckPermissionRequest{
-		Resource: object, Permission: q.Permission, Subject: subject, Context: context, Consistency: consistency,
+		Resource:    object,
+		Permission:  q.Permission,
+		Subject:     subject,
+		Context:     context,
+		Consistency: consistency,
 	})
 	response.Decision = spiceDBDecisions[reply.GetPermissionship()]
 	if err == nil && response.Decision == "" {
