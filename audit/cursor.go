@@ -146,6 +146,7 @@ func (c *cursor) load(ctx context.Context) bool {
 	if end := (position{at, lastIndex}); !isNewest && end.isAfter(c.mark) {
 		c.mark = end
 	}
+
 	p, err := c.read(ctx, c.request)
 	c.err = err
 	switch {
@@ -165,10 +166,12 @@ func (c *cursor) load(ctx context.Context) bool {
 	case !isNewest && (c.known || p.followsCorruption) && at < p.After:
 		c.head = gapHead(at, p.After, cmp.Or(firstTime(p.Lines), p.segmentEnd), position{p.After, lastIndex})
 	}
+
 	if c.head != nil && c.isFilling() {
 		c.head, c.err = nil, ErrFilling
 		return false
 	}
+
 	c.request.At = p.Until
 	if isNewest {
 		c.request.At = p.After

@@ -53,6 +53,7 @@ func (l *log) load() error {
 	if err != nil {
 		return err
 	}
+
 	var open *segment
 	for _, e := range entries {
 		s := &segment{}
@@ -69,10 +70,12 @@ func (l *log) load() error {
 			open = s
 		}
 	}
+
 	slices.SortFunc(l.segments, func(a, b *segment) int { return cmp.Or(cmp.Compare(a.after, b.after), cmp.Compare(a.until, b.until)) })
 	if n := len(l.segments); n > 0 {
 		l.last = position{l.segments[n-1].until, lastIndex}
 	}
+
 	if open != nil && open.after >= l.last.at {
 		return l.loadOpen(open)
 	}
@@ -94,6 +97,7 @@ func (l *log) loadOpen(s *segment) error {
 	if err != nil {
 		return err
 	}
+
 	l.last = position{s.after, lastIndex}
 	s.until = s.after
 	valid := 0
@@ -109,10 +113,12 @@ func (l *log) loadOpen(s *segment) error {
 	if err := l.keepCorrupt(s, data, valid); err != nil {
 		return err
 	}
+
 	s.data = data[:valid:valid]
 	s.written = valid
 	s.first, s.last = firstTime(s.data), lastTime(s.data)
 	l.segments = append(l.segments, s)
+
 	switch {
 	case l.ReadOnly:
 		l.last.index = lastIndex

@@ -20,6 +20,7 @@ func (t *Trail) Fill(ctx context.Context, members []Reader) error {
 				complete = false
 				break
 			}
+
 			// If no member has the records, the gap normally remains. But a trail may begin at any revision,
 			// so a gap at the very start is not a loss. Close it with an empty segment.
 			if part.Lines != nil || gap.After == 0 {
@@ -32,6 +33,7 @@ func (t *Trail) Fill(ctx context.Context, members []Reader) error {
 			gap.After = part.Until
 		}
 	}
+
 	if hasResponse {
 		t.isFilling.Store(false)
 	}

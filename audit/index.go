@@ -141,11 +141,13 @@ func readIndex(file io.ReaderAt, size int64) ([]block, error) {
 	if err != nil || !bytes.HasPrefix(header, []byte(indexMagic)) {
 		return []block{{until: math.MaxUint64, end: size}}, err
 	}
+
 	end := int64(headerBytes) + int64(binary.LittleEndian.Uint32(header[len(indexMagic):]))
 	index, err := readBlocks(file, []block{{start: int64(headerBytes), end: min(end, size)}})
 	if err == nil {
 		index, err = Decompress(index)
 	}
+
 	blocks := make([]block, 0, len(index)/entryBytes)
 	for ; len(index) >= entryBytes; index = index[entryBytes:] {
 		start := end

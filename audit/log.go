@@ -96,6 +96,7 @@ func (l *log) append(p position, recordTime time.Time, line []byte) {
 	if !p.isAfter(l.last) {
 		return
 	}
+
 	s := l.newest()
 	// A new segment can begin only with a new revision, because a revision never spans segments.
 	isNext := p.at > l.last.at
@@ -114,6 +115,7 @@ func (l *log) append(p position, recordTime time.Time, line []byte) {
 		// A busy log will fill this segment too, so allocate all of it at once.
 		s.data = make([]byte, 0, segmentBytes+segmentBytes/8)
 	}
+
 	if s.first.IsZero() {
 		s.first = recordTime
 	}
@@ -239,6 +241,7 @@ func (l *log) run(stop <-chan struct{}, now *atomic.Int64) {
 		case <-stop:
 			return
 		}
+
 		if err := l.save(false); err != nil {
 			l.Log.Error("failed to write the audit trail", "err", err)
 			select {
@@ -449,12 +452,14 @@ func (l *log) part(r Request, limit int) (p Part, err error) {
 	if s == nil {
 		return Part{}, nil
 	}
+
 	p = Part{After: s.after, Until: s.until, followsCorruption: followsCorruption, segmentEnd: s.last}
 	if r.IsNewest {
 		p.Until = min(p.Until, r.At)
 	} else {
 		p.After = max(p.After, r.At)
 	}
+
 	var data []byte
 	if s.data != nil {
 		// The blocks lie within the data, so reading them cannot fail.
@@ -477,6 +482,7 @@ func (l *log) part(r Request, limit int) (p Part, err error) {
 			return l.part(r, limit)
 		}
 	}
+
 	p.Lines = data[offsetAfter(data, p.After):offsetAfter(data, p.Until)]
 	return p, nil
 }
@@ -488,10 +494,12 @@ func (l *log) part(r Request, limit int) (p Part, err error) {
 func (l *log) find(at uint64, newest bool) (found *segment, hasSkipped bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	complete := l.last.at
 	if l.last.index != lastIndex {
 		complete--
 	}
+
 	for _, s := range l.segments {
 		until := min(s.until, complete)
 		if s.isCorrupt {
@@ -506,6 +514,7 @@ func (l *log) find(at uint64, newest bool) (found *segment, hasSkipped bool) {
 	if found == nil {
 		return nil, hasSkipped
 	}
+
 	if found.data != nil {
 		found.blocks = extendBlocks(found.blocks, found.data)
 	}

@@ -219,6 +219,7 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 	if err := cmp.Or(changes.err, err, ctx.Err()); err != nil && len(page.Records) == 0 {
 		return nil, err
 	}
+
 	page.finish(from, cursors)
 	return &page.Page, nil
 }

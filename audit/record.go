@@ -244,6 +244,7 @@ func AppendChange(dst []byte, logName string, e *store.Effect) []byte {
 	if kind == "" {
 		return dst
 	}
+
 	dst = append(dst, lineStart...)
 	dst = strconv.AppendUint(dst, e.Incarnation, 10)
 	if logName != "" {
@@ -251,6 +252,7 @@ func AppendChange(dst []byte, logName string, e *store.Effect) []byte {
 	}
 	dst = strconv.AppendUint(append(dst, '-'), e.Revision, 10)
 	dst = strconv.AppendInt(append(dst, '-'), int64(e.Index), 10)
+
 	dst = append(append(dst, `","kind":"`...), kind...)
 	dst = time.Unix(0, e.Time).UTC().AppendFormat(append(dst, `","time":"`...), time.RFC3339Nano)
 	dst = strconv.AppendUint(append(dst, `","revision":`...), e.Revision, 10)
@@ -262,6 +264,7 @@ func AppendChange(dst []byte, logName string, e *store.Effect) []byte {
 			dst = appendText(append(dst, f.name...), f.value)
 		}
 	}
+
 	dst = appendTuples(dst, `,"checks":[`, checksOf(c), false)
 	deleted, hasOmitted := limitContexts(e.Deleted)
 	// A replace operation may delete tuples in a different order on each node, so sort them.
@@ -272,6 +275,7 @@ func AppendChange(dst []byte, logName string, e *store.Effect) []byte {
 	}
 	dst = appendTuples(dst, writtenStart, e.Written, false)
 	dst = appendRecords(dst, c.Records, tenantname.Name(c.Tenant).IsReserved())
+
 	if kind == TimeChange {
 		dst = appendText(append(dst, `,"message":`...), "an operator has set the time back to "+unixnano.Format(c.Watermark.Time))
 	}

@@ -159,6 +159,7 @@ func (r *Rejection) Trim() {
 func (r *CallRecorder) Add(c *Rejection, now time.Time) {
 	c.Trim()
 	now = now.UTC()
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	c.Kind = cmp.Or(c.Kind, Rejected)
@@ -166,6 +167,7 @@ func (r *CallRecorder) Add(c *Rejection, now time.Time) {
 	if c.Kind == Rejected && r.repeats[c.key()] == nil {
 		c = r.limit(c)
 	}
+
 	key := c.key()
 	if repeated := r.repeats[key]; repeated != nil {
 		repeated.Count++
@@ -175,6 +177,7 @@ func (r *CallRecorder) Add(c *Rejection, now time.Time) {
 		repeated.Last = now
 		return
 	}
+
 	record := Record{
 		Kind:          c.Kind,
 		Time:          now,
@@ -193,6 +196,7 @@ func (r *CallRecorder) Add(c *Rejection, now time.Time) {
 		Organizations: readersOf(c.Event),
 	}
 	r.write(record)
+
 	// From now on, the record counts only duplicates.
 	record.Count = 0
 	record.CorrelationID = ""

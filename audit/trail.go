@@ -89,6 +89,7 @@ type Trail struct {
 func Open(dir string, o Options) (*Trail, error) {
 	o = o.WithDefaults()
 	t := &Trail{node: o.Node, gapFound: make(chan struct{}, 1), stop: make(chan struct{})}
+
 	changesOptions, rejectedOptions := o, o
 	changesOptions.Size, rejectedOptions.Size = o.Sizes()
 	var err error
@@ -100,16 +101,19 @@ func Open(dir string, o Options) (*Trail, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t.applied = t.changes.last.at
 	if !o.ReadOnly {
 		if err := t.changes.dropIncomplete(); err != nil {
 			return nil, fmt.Errorf("open the audit trail: %w", err)
 		}
 	}
+
 	t.calls = NewCallRecorder(o, t.saveCall)
 	t.calls.last = t.rejected.last.at
 	// A crash may have lost the marker that completes the last record.
 	t.rejected.markComplete(t.calls.last)
+
 	if len(t.changes.gaps()) > 0 && !o.ReadOnly {
 		t.reportGap()
 	}

@@ -237,6 +237,7 @@ func TestTrail_FetchesWhatASnapshotSkips(t *testing.T) {
 	if _, err := fresh.Read(t.Context(), Query{From: from}, nil); !errors.Is(err, ErrFilling) {
 		t.Errorf("before the records are fetched: %v", err)
 	}
+
 	silent := func(context.Context, Request) (Part, error) { return Part{}, errors.New("no answer") }
 	if err := fresh.Fill(t.Context(), []Reader{silent}); err == nil {
 		t.Errorf("nobody answers: %v", err)
@@ -244,6 +245,7 @@ func TestTrail_FetchesWhatASnapshotSkips(t *testing.T) {
 	if err := fresh.Fill(t.Context(), []Reader{silent, old.ChangesPart}); err != nil {
 		t.Error(err)
 	}
+
 	for range 2 {
 		if got := read(t, fresh, Query{}, nil); got != "3 4 5 6 7" {
 			t.Error(got)
@@ -257,11 +259,13 @@ func TestTrail_FetchesWhatASnapshotSkips(t *testing.T) {
 	if n := fresh.Gaps(); n != 0 {
 		t.Errorf("%d gaps", n)
 	}
+
 	fresh.Restored(9)
 	write(t, fresh, 10)
 	if err := fresh.Fill(t.Context(), []Reader{old.ChangesPart}); err == nil {
 		t.Error("got no error while the other member is still at revision 7, want a retry")
 	}
+
 	old.Restored(9) // Now no member will ever have revisions 8 and 9.
 	write(t, old, 10)
 	if err := fresh.Fill(t.Context(), []Reader{old.ChangesPart}); err != nil {

@@ -39,6 +39,7 @@ func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, ne
 	if err := t.changes.await(ctx, q.Until); err != nil {
 		return nil, 0, err
 	}
+
 	// The flag is read first, because Fill may close the gap and clear the flag at any time.
 	wasFilling := t.isFilling.Load()
 	p, err := t.readChanges(ctx, Request{At: q.After})
@@ -50,6 +51,7 @@ func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, ne
 	case isMissing:
 		return nil, 0, ErrGap
 	}
+
 	next = min(p.Until, q.Until)
 	start := fmt.Appendf(nil, "%s%d-", lineStart, q.ClusterIncarnation)
 	field := appendText([]byte(`,"tenant":`), q.Tenant)
@@ -61,6 +63,7 @@ func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, ne
 		if !bytes.Contains(line, field) { // faster than decoding
 			continue
 		}
+
 		if size >= writesBytes {
 			// The line's checksum is valid, so positionOf cannot fail.
 			at, _, _ := positionOf(line)
@@ -68,6 +71,7 @@ func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, ne
 				return records, at.at - 1, nil
 			}
 		}
+
 		if err := work.Of(ctx).Pause(ctx); err != nil {
 			return nil, 0, err
 		}

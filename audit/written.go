@@ -117,10 +117,12 @@ func (s *WriteSearch) addLine(line, written []byte) error {
 	if len(matches) == 0 {
 		return nil
 	}
+
 	r := &Record{}
 	if err := json.Unmarshal(line, r); err != nil {
 		return fmt.Errorf("read the audit trail: %w", err)
 	}
+
 	// A tenant's incarnation is the revision that created it, so older records with its name belong to a
 	// previous tenant. But a restored tenant received its data before it was created, under a temporary name.
 	// Match older records against that name.
@@ -131,6 +133,7 @@ func (s *WriteSearch) addLine(line, written []byte) error {
 	if r.Tenant != name {
 		return nil
 	}
+
 	brief := &Record{ID: r.ID, Kind: r.Kind, Time: r.Time, Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, Reason: r.Reason, Checks: r.Checks}
 	for _, quoted := range matches {
 		for _, i := range s.wanted[quoted] {

@@ -36,6 +36,7 @@ func TestWritten_IsTheLastWriteBeforeTheRevision(t *testing.T) {
 	b.Object.ID = "b"
 	renewed := a
 	renewed.ExpireTime = unixnano.Expiry(1e18)
+
 	trail := open(t, t.TempDir(), Options{})
 	defer closed(t, trail)
 	only := func(all ...tuple.Tuple) []tuple.Tuple { return all }
@@ -58,6 +59,7 @@ func TestWritten_IsTheLastWriteBeforeTheRevision(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		out := ""
 		for _, r := range found {
 			if r == nil {
@@ -71,6 +73,7 @@ func TestWritten_IsTheLastWriteBeforeTheRevision(t *testing.T) {
 		}
 		return out + fmt.Sprintf("since %d", since.Unix())
 	}
+
 	for _, c := range []struct {
 		got, want string
 	}{
@@ -84,6 +87,7 @@ func TestWritten_IsTheLastWriteBeforeTheRevision(t *testing.T) {
 			t.Errorf("got %s, want %s", c.got, c.want)
 		}
 	}
+
 	// A tuple that was written before the gap may have been written again within it.
 	trail.Restored(7 * day)
 	if got, want := find(7*day, 100, b), "? since ?"; got != want {

@@ -29,12 +29,14 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	if privileges == nil || privileges.Tenants == nil {
 		return s.trail.read(ctx, q)
 	}
+
 	// Catch up first, because this node may not know yet that a tenant was deleted.
 	wait, cancel := context.WithTimeout(ctx, auditWait)
 	defer cancel()
 	if err := s.own.catchUp(wait); err != nil {
 		return nil, err
 	}
+
 	// If the caller has a single tenant, query only that tenant. This avoids reading other tenants' records,
 	// or waiting for them.
 	if q.Tenant == "" && len(privileges.Tenants) == 1 && !strings.HasSuffix(privileges.Tenants[0], "*") {
@@ -43,6 +45,7 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	if q.Tenant != "" && !privileges.MayUse(q.Tenant) {
 		q.Tenant = noTenant
 	}
+
 	filter := &auditFilter{ctx: ctx, service: s, privileges: privileges, tenants: map[string][]commitlog.Tenant{}}
 	q.Match = filter.selects
 	q.MayUse = privileges.MayUse
@@ -116,12 +119,14 @@ func (a *auditTrail) read(ctx context.Context, q audit.Query) (*audit.Page, erro
 		return nil, err
 	}
 	defer endRead()
+
 	ctx, step := work.BeginStep(ctx)
 	defer step.End()
 	page, err := a.service.cluster.Audit(ctx, q)
 	if err != nil {
 		return nil, auditError(ctx, err)
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, auditWait)
 	defer cancel()
 	tenants, err := a.tenantsOf(ctx, page.Records)
@@ -260,6 +265,7 @@ func (tn *Tenant) addOrigins(ctx context.Context, v store.View, t *task, e *Expl
 	if err != nil {
 		return err
 	}
+
 	e.AuditStartTime = since
 	e.Origins = map[tuple.Key]*audit.Record{}
 	e.Why.Written = map[tuple.Key]string{}

@@ -150,6 +150,7 @@ func (tn *Tenant) writeAuthorized(ctx context.Context, by Caller, r WriteRequest
 	if err := PrivilegesOf(ctx).requireIn(tn.name.shown, ScopeCheck, `a write with the precondition "allowed"`); err != nil {
 		return WriteResult{}, err
 	}
+
 	// Two kinds of tenant cannot support checks:
 	//   - A tenant from Tenant.Retrying treats a failed retry as final. With checks, a delayed first
 	//     attempt could still succeed afterward, if its facts become true again.
@@ -157,9 +158,11 @@ func (tn *Tenant) writeAuthorized(ctx context.Context, by Caller, r WriteRequest
 	if tn.log.retries || tenantname.Name(tn.name.stored).IsRestoring() {
 		return WriteResult{}, checksUnsupported()
 	}
+
 	CountChecks(ctx, 1+r.checkCount())
 	w := authorizedWrite{tenant: tn, by: by, request: r}
 	defer w.recordChecks(ctx)
+
 	for attempt := 1; ; attempt++ {
 		result, err := tn.log.writeValidated(ctx, func() (store.Command, error) { return w.command(ctx) }, 0)
 		w.choice = graph.OldestProof
@@ -169,10 +172,12 @@ func (tn *Tenant) writeAuthorized(ctx context.Context, by Caller, r WriteRequest
 		if attempt == 1 && hasReason(err, apierr.RequestTooLarge) {
 			continue
 		}
+
 		rejected, ok := errors.AsType[*store.OutcomeError](err)
 		if !ok || rejected.Outcome.Code != store.CodeFactsChanged {
 			return result, err
 		}
+
 		w.logTime = rejected.Outcome.RejectedTime()
 		if attempt > 2 {
 			if err := Sleep(ctx, rand.N(min(time.Duration(attempt)*time.Millisecond, retryDelay))); err != nil {
@@ -199,6 +204,7 @@ func (w *authorizedWrite) command(ctx context.Context) (store.Command, error) {
 	if err != nil {
 		return c, err
 	}
+
 	c.Facts, err = w.evaluate(ctx, v)
 	// Detect an oversized command here. The log would reject it too, but would not check whether an earlier
 	// attempt has succeeded. Skip this on the first attempt, because encoding is expensive.
@@ -208,6 +214,7 @@ func (w *authorizedWrite) command(ctx context.Context) (store.Command, error) {
 	if err == nil || c.RequestID == "" {
 		return c, err
 	}
+
 	// The check may have failed only because an earlier attempt of this write succeeded and revoked the
 	// permission.
 	switch earlier := tn.log.Store().Preview(&c).Outcome; {
@@ -227,6 +234,7 @@ func (w *authorizedWrite) evaluate(ctx context.Context, v store.View) (store.Fac
 	if err != nil {
 		return store.Facts{}, err
 	}
+
 	*ev = Evaluator{service: tn.service, tenant: tn.name.shown, recording: tn.recording, mode: Latest, task: &task{scheduler: tn.service.scheduler}}
 	defer ev.task.release()
 	if err := ev.use(ctx, tn, v, g, tn.log.token(v)); err != nil {
@@ -239,6 +247,7 @@ func (w *authorizedWrite) evaluate(ctx context.Context, v store.View) (store.Fac
 		if p.Kind != CheckAllowed {
 			continue
 		}
+
 		result, part, err := ev.justify(ctx, p.Check, w.choice)
 		w.results = append(w.results, writeCheckResult{p.Check, BatchItemResult{result, err}})
 		switch {
@@ -247,6 +256,7 @@ func (w *authorizedWrite) evaluate(ctx context.Context, v store.View) (store.Fac
 		case result.Decision != Allowed:
 			return store.Facts{}, notAllowed(i, p.Check, result)
 		}
+
 		facts.Add(part)
 		if len(facts.Tuples) > store.MaxFacts {
 			return store.Facts{}, tooManyFacts()
@@ -261,9 +271,11 @@ func (ev *Evaluator) justify(ctx context.Context, c *WriteCheck, choice graph.Pr
 	if err := ev.gaps.requireUnaffected(ev.graph, c.Object.Type, c.Permission); err != nil {
 		return Result{}, store.Facts{}, err
 	}
+
 	buffer := newQueryBuffer(ev)
 	defer buffer.release(1)
 	q := buffer.put(0, ev, &c.Query, c.Contextual)
+
 	var facts store.Facts
 	result, err := ev.graph.Check(ctx, ev.view, q)
 	if err == nil && result.Decision == Allowed {

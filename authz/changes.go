@@ -52,6 +52,7 @@ func (tn *Tenant) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 	if err != nil {
 		return err
 	}
+
 	for {
 		var part Changes
 		if revision < until {
@@ -60,17 +61,20 @@ func (tn *Tenant) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 				return err
 			}
 		}
+
 		// A recovery may happen during the read. Check for one afterward, so that changes from the new
 		// history are never returned.
 		current, isIntact := history.follow(tn.log.Source)
 		if !isIntact {
 			return oldIncarnation("from", r.StartToken)
 		}
+
 		part.Tuples = slices.DeleteFunc(part.Tuples, func(d Difference) bool { return !r.Filter.Matches(d.tuple()) })
 		if slices.ContainsFunc(part.Tuples, func(d Difference) bool { return d.Before != nil && d.Before.Context == tuple.OmittedContext }) {
 			return changesUnavailable(fmt.Sprintf(
 				"changes up to revision %d are older than the history, and their contexts were too large for the audit trail", revision))
 		}
+
 		part.Token = tn.service.tokenOf(current.position(v.Incarnation(), revision))
 		if err := yield(part); err != nil || revision == until {
 			return err
@@ -89,10 +93,12 @@ func (tn *Tenant) changesRange(ctx context.Context, v store.View, r ChangesReque
 			return 0, 0, err
 		}
 	}
+
 	after, err = tn.revisionOfToken(ctx, r.StartToken, "from")
 	if err != nil || r.EndToken == "" {
 		return after, max(after, v.Revision()), err
 	}
+
 	until, err = tn.revisionOfToken(ctx, r.EndToken, "to")
 	if err == nil && until < after {
 		err = &Error{Reason: apierr.InvalidField, Field: "to", Message: "the second token is older than the first", Fix: "swap them"}
@@ -126,11 +132,13 @@ func (tn *Tenant) historyChanges(v store.View, after, until uint64) (part Change
 	if err != nil {
 		return part, 0, err
 	}
+
 	for _, r := range revisions {
 		before, err := tn.log.Store().View(v.Tenant(), r.Revision-1)
 		if err != nil {
 			return part, 0, err
 		}
+
 		part.Schema = part.Schema || r.Schema
 		for _, c := range r.Tuples {
 			var d Difference

@@ -132,6 +132,7 @@ func (c *compiler) withDraftMemory(ctx context.Context, maxMemory int64, attempt
 			lease.Release()
 		}
 	}()
+
 	err := c.withSchemaMemory(ctx, lease, func(reserve reserveFunc) error {
 		t, err := acquireSlot(ctx, c.scheduler)
 		if err != nil {
@@ -146,6 +147,7 @@ func (c *compiler) withDraftMemory(ctx context.Context, maxMemory int64, attempt
 	if err != nil {
 		return nil, schemaError(err)
 	}
+
 	isKept = true
 	return lease, nil
 }
@@ -167,6 +169,7 @@ func schemaError(err error) *Error {
 	if !errors.As(err, &errs) || len(errs) == 0 {
 		return contextError(err)
 	}
+
 	first := errs[0]
 	all := make([]string, len(errs))
 	for i, e := range errs {

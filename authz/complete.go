@@ -63,8 +63,10 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 			return nil, err
 		}
 	}
+
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
+
 	out := &Completion{Token: tn.log.token(v)}
 	versions := 0
 	// spend counts n more scanned tuple versions, and periodically yields to the scheduler. Once it has
@@ -107,6 +109,7 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	if err != nil && !out.IsTruncated {
 		return nil, contextError(err)
 	}
+
 	for _, m := range matches.best {
 		out.Objects = append(out.Objects, m.object)
 	}

@@ -70,6 +70,7 @@ func (tn *Tenant) view(ctx context.Context, c Consistency) (store.View, error) {
 	if c.Mode == LatestOrAny && tn.isReserved {
 		c.Mode = Latest
 	}
+
 	var err error
 	switch c.Mode {
 	case Any:
@@ -93,6 +94,7 @@ func (tn *Tenant) view(ctx context.Context, c Consistency) (store.View, error) {
 	if err != nil {
 		return store.View{}, err
 	}
+
 	v, err := tn.log.Store().View(tn.name.stored, 0)
 	if err != nil {
 		return v, tn.viewError(err)
@@ -187,6 +189,7 @@ func (tn *Tenant) viewOfToken(ctx context.Context, c Consistency) (store.View, e
 		}
 		return store.View{}, err
 	}
+
 	revision := p.Revision
 	if c.Mode == AtLeast {
 		if err := tn.checkAge(ctx); err != nil {
@@ -195,6 +198,7 @@ func (tn *Tenant) viewOfToken(ctx context.Context, c Consistency) (store.View, e
 		// Revision 0 selects the newest view.
 		revision = 0
 	}
+
 	v, err := tn.log.Store().View(tn.name.stored, revision)
 	switch {
 	case err != nil:
@@ -206,6 +210,7 @@ func (tn *Tenant) viewOfToken(ctx context.Context, c Consistency) (store.View, e
 		// The revision was applied, but the log has lost it since then.
 		return v, notReady()
 	}
+
 	// The log may have been recovered since the token was checked.
 	if err := tn.log.checkCluster(p, tokenField, c.Token); err != nil {
 		return v, err
@@ -224,6 +229,7 @@ func (tn *Tenant) awaitToken(ctx context.Context, p consistencytoken.Position, f
 	if !tn.log.Ready() {
 		return notReady()
 	}
+
 	digest, incarnation := tn.log.clusterIncarnation()
 	if incarnation == 0 || (p.Cluster == digest && p.Incarnation > incarnation) {
 		// The token may have been issued after a tenant creation or a recovery that this node has not seen
@@ -237,6 +243,7 @@ func (tn *Tenant) awaitToken(ctx context.Context, p consistencytoken.Position, f
 		// The tenant has never had a log.
 		return unknownTenant(tn.name.shown)
 	}
+
 	if p.Cluster == digest && p.Incarnation >= incarnation && p.Revision > tn.log.Store().Revision() {
 		if err := tn.log.awaitRevision(ctx, p.Revision); err != nil {
 			if _, now := tn.log.clusterIncarnation(); now == incarnation || now == p.Incarnation {
@@ -246,6 +253,7 @@ func (tn *Tenant) awaitToken(ctx context.Context, p consistencytoken.Position, f
 			// still valid.
 		}
 	}
+
 	if err := tn.log.checkCluster(p, field, token); err != nil {
 		return err
 	}

@@ -142,6 +142,7 @@ func brokenConstraint(results []ConstraintResult) *Error {
 	if i < 0 {
 		return nil
 	}
+
 	r := results[i]
 	e := &Error{
 		Reason:   apierr.SchemaBreaksConstraint,
@@ -150,6 +151,7 @@ func brokenConstraint(results []ConstraintResult) *Error {
 		Message:  fmt.Sprintf(`the schema does not keep the constraint "%s": %s`, shorten(r.Constraint), shorten(r.Outcome())),
 		Metadata: map[string]string{"constraint": shorten(r.Constraint)},
 	}
+
 	var lines []string
 	for _, line := range r.Lines() {
 		lines = append(lines, shorten(line))
@@ -175,6 +177,7 @@ func checkSingle(ctx context.Context, t *task, v store.View, single store.Single
 	if err != nil || len(found) == 0 {
 		return err
 	}
+
 	relation := found[0].Object.Type + "#" + found[0].Relation
 	e := &Error{
 		Reason:   apierr.SchemaBreaksConstraint,
@@ -183,6 +186,7 @@ func checkSingle(ctx context.Context, t *task, v store.View, single store.Single
 		Fix:      "delete the extra tuples first, including expired ones",
 		Metadata: map[string]string{"constraint": "single " + relation},
 	}
+
 	if PrivilegesOf(ctx).May(ScopeRead) {
 		var examples []string
 		for _, stored := range found {
@@ -236,11 +240,13 @@ func (tn *Tenant) requireSingle(ctx context.Context, v store.View, change constr
 	if len(change.newlySingle()) == 0 && !change.addsAcyclic() {
 		return nil, nil
 	}
+
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	if err := change.checkTuples(ctx, t, v, 0); err != nil {
 		return nil, err
 	}
+
 	// The scan may have taken seconds. Check the tuples written during that time now, so that store.Apply has
 	// only a few left to check.
 	newer, err := tn.latestView()

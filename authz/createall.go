@@ -24,6 +24,7 @@ func (tn *Tenant) CreateAll(ctx context.Context, by Caller, tuples iter.Seq2[tup
 		return 0, err
 	}
 	incarnation := v.Incarnation()
+
 	var batch []Update
 	size := 0
 	maxBytes := updateBytes(nil)
@@ -35,10 +36,12 @@ func (tn *Tenant) CreateAll(ctx context.Context, by Caller, tuples iter.Seq2[tup
 		batch, size = batch[:0], 0
 		return nil
 	}
+
 	for t, err := range tuples {
 		if err != nil {
 			return created, creationError(err, created)
 		}
+
 		u := Update{Op: Create, Tuple: t}
 		if len(batch) == store.MaxUpdates || (len(batch) > 0 && size+u.Size() > maxBytes) {
 			if err := flush(); err != nil {
@@ -51,6 +54,7 @@ func (tn *Tenant) CreateAll(ctx context.Context, by Caller, tuples iter.Seq2[tup
 		batch = append(batch, u)
 		size += u.Size()
 	}
+
 	if len(batch) > 0 {
 		err = flush()
 	}
@@ -64,6 +68,7 @@ func creationError(err error, durable uint64) error {
 	if !errors.As(err, &cause) {
 		return err
 	}
+
 	e := *cause
 	if e.Reason == apierr.DuplicateUpdate {
 		// A duplicate in a later batch fails with TupleAlreadyExists. Use the same reason for a duplicate
@@ -72,6 +77,7 @@ func creationError(err error, durable uint64) error {
 		e.Message = "tuple " + truncate(e.Value) + " occurs twice"
 		e.Fix = "send each tuple once"
 	}
+
 	if durable > 0 {
 		e.Message = fmt.Sprintf("the first %d tuples are durable, then: %s", durable, e.Message)
 		e.Metadata = map[string]string{"durable": fmt.Sprint(durable)}

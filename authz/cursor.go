@@ -98,6 +98,7 @@ func (tn *Tenant) page(ctx context.Context, c Consistency, from string, query [1
 	} else if err := tn.resumePage(ctx, from, p); err != nil {
 		return nil, err
 	}
+
 	now, err := tn.log.readClock(ctx)
 	if err != nil {
 		return nil, err
@@ -107,6 +108,7 @@ func (tn *Tenant) page(ctx context.Context, c Consistency, from string, query [1
 	} else if p.now > now.Time()+int64(clock.Tolerance) {
 		return nil, cursorError(apierr.CursorExpired, from, "the cursor is from a time when the clocks were ahead", "start again without a cursor")
 	}
+
 	tn.chargeRequest(ctx)
 	p.graph, _, err = tn.graphOf(ctx, p.view)
 	return p, err
@@ -118,6 +120,7 @@ func (tn *Tenant) resumePage(ctx context.Context, from string, p *page) error {
 	if err != nil {
 		return err
 	}
+
 	v, err := tn.log.Store().View(tn.name.stored, cur.Revision)
 	switch {
 	case errors.Is(err, store.ErrHorizon):
@@ -127,6 +130,7 @@ func (tn *Tenant) resumePage(ctx context.Context, from string, p *page) error {
 	case v.Incarnation() != cur.Tenant:
 		return otherTenant("cursor", from)
 	}
+
 	p.view, p.history = v, historyOf(tn.log.Source)
 	p.now = cur.Now
 	p.position = cur.Position
@@ -145,6 +149,7 @@ func (tn *Tenant) awaitCursor(ctx context.Context, from string, query [16]byte) 
 		// The node may not know the cluster's secret yet.
 		return cursor.Cursor{}, notReady()
 	}
+
 	cur, ok := cursor.Parse(from, tn.log.Store().Secret())
 	digest, incarnation := tn.log.clusterIncarnation()
 	switch {
@@ -158,6 +163,7 @@ func (tn *Tenant) awaitCursor(ctx context.Context, from string, query [16]byte) 
 	case cur.Incarnation < incarnation && !tn.log.Store().Contains(digest, cur.Incarnation, cur.Revision):
 		return cur, cursorError(apierr.ClusterRestored, from, "the cursor is from before this cluster was restored", "start again without a cursor")
 	}
+
 	position := consistencytoken.Position{Cluster: digest, Incarnation: cur.Incarnation, Tenant: cur.Tenant, Revision: cur.Revision}
 	return cur, tn.awaitToken(ctx, position, "cursor", from)
 }

@@ -36,6 +36,7 @@ func TestCursorAfter_ContinuesAfterEveryResult(t *testing.T) {
 		w.touch(fmt.Sprintf("doc:a%d#viewer@user:ann", i), fmt.Sprintf("doc:b%d#banned@user:eve", i), fmt.Sprintf("group:a%d#member@user:ann", i),
 			fmt.Sprintf("doc:c%d#viewer@group:a%d#member", i, i))
 	}
+
 	// A request with a cursor must ignore this consistency.
 	latest := Consistency{Mode: Latest}
 	for f, want := range map[tuple.Filter]int{
@@ -61,6 +62,7 @@ func TestCursorAfter_ContinuesAfterEveryResult(t *testing.T) {
 			t.Errorf("%+v: %v", f, got)
 		}
 	}
+
 	got := checkCursors(w, func(cursor string) (results, cursors []string) {
 		r := objectsOf("user:ann")
 		r.Cursor, r.Consistency = cursor, latest

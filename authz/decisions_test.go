@@ -54,6 +54,7 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 	now.Store(time.Now().Add(time.Hour).UnixNano())
 	log := decisionlog.New(&out, decisionlog.Config{Context: true})
 	w.Service = New(w.cluster, w.checker, Options{DecisionLog: log, Now: func() int64 { return now.Add(1) }})
+
 	var readers sync.WaitGroup
 	for range 40 {
 		readers.Go(func() {
@@ -74,6 +75,7 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 	if err := log.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	lines := map[string]uint64{}
 	for l, err := range decisionlog.Read(strings.NewReader(out.String()), "log", func(w string) { t.Error(w) }) {
 		at := Consistency{Mode: Exactly, Token: l.Token}
@@ -81,6 +83,7 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 		if err := cmp.Or(err, viewErr); err != nil {
 			t.Fatal(err)
 		}
+
 		reference, err := oracle.NewWorld(p.Schema(), slices.Collect(p.view.Tuples(tuple.Filter{})))
 		if err != nil {
 			t.Fatal(err)
@@ -89,6 +92,7 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 		table := oracle.Solve(reference, &graph.Query{
 			Object: l.Object, Permission: l.Permission, Subjects: []tuple.Subject{l.Subject}, Context: values, Now: l.Time.UnixNano(),
 		})
+
 		e, err := w.open().Explain(t.Context(), ExplainRequest{Time: l.Time.UnixNano(),
 			CheckRequest: CheckRequest{Query: Query{Object: l.Object, Permission: l.Permission, Subject: l.Subject, Context: values}, Consistency: at}})
 		if err != nil {
@@ -99,6 +103,7 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 		}
 		lines[l.Decision]++
 	}
+
 	total := uint64(0)
 	for decision, n := range w.Checks() {
 		total += n
@@ -186,6 +191,7 @@ func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 	w, other, r := newWorld(t), newWorld(t), newRandom(t)
 	other.schema(draft)
 	qs := append(allQueries(), newCheckRequest("doc:0", "read", "user:0").Query, newCheckRequest("doc:0", "unknown", "user:0").Query)
+
 	diff := func(source string) (indexes []int) {
 		// The first call has no time, so it compares only one query, and the loop must continue from there.
 		for first := 0; first < len(qs); {
@@ -203,6 +209,7 @@ func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 		}
 		return indexes
 	}
+
 	for range 20 {
 		var during sync.WaitGroup
 		during.Go(func() {
@@ -210,6 +217,7 @@ func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 				t.Errorf("an unchanged schema changes %v", got)
 			}
 		})
+
 		update := randomUpdate(t, r, time.Now().Add(time.Hour).UnixNano())
 		var results [2][]BatchItemResult
 		for i, w := range []*world{w, other} {
@@ -221,6 +229,7 @@ func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 			}
 		}
 		during.Wait()
+
 		var want []int
 		for i, a := range results[0] {
 			if b := results[1][i]; a.Decision != b.Decision || (a.Err == nil) != (b.Err == nil) {

@@ -80,6 +80,7 @@ func (tn *Tenant) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 	if err := checkMetadata(r.Metadata); err != nil {
 		return err
 	}
+
 	// Deleting by prefix requires read access. A strict deletion reveals whether any tuple matches, so a
 	// caller could use prefixes to discover all IDs, one character at a time.
 	if r.Filter.IDPrefix != "" {
@@ -87,6 +88,7 @@ func (tn *Tenant) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 			return err
 		}
 	}
+
 	var incarnation uint64
 	for attempt := 1; attempt <= maxRevalidations; attempt++ {
 		reading, err := tn.Read(ctx, ReadRequest{Filter: r.Filter, IncludeExpired: true, Consistency: Consistency{Mode: Latest}})
@@ -96,10 +98,12 @@ func (tn *Tenant) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 		if r.Filter.IsBroad() && !r.AllowBroadFilter {
 			return filterTooBroad(r.Filter)
 		}
+
 		incarnation = cmp.Or(incarnation, reading.page.view.Incarnation())
 		if incarnation != reading.page.view.Incarnation() {
 			return unknownTenant(reading.page.view.Tenant())
 		}
+
 		canAddPrecondition := len(r.Preconditions) < store.MaxPreconditions
 		// The last attempt tolerates concurrently written matches, unless the deletion has preconditions.
 		acceptsNewMatches := attempt == maxRevalidations && len(r.Preconditions) == 0
@@ -118,6 +122,7 @@ func (tn *Tenant) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 			return d.withProgress(withoutMatches(ctx, err))
 		}
 	}
+
 	return &Error{
 		Reason:  apierr.WriteConflict,
 		Field:   "filter",
@@ -145,6 +150,7 @@ func filterTooBroad(f tuple.Filter) *Error {
 			fix += " or a prefix"
 		}
 	}
+
 	fix += "; if you mean to delete every match, confirm with --allow-broad-filter in the CLI, or allow_broad_filter in the API"
 	return &Error{Reason: apierr.FilterTooBroad, Field: "allow_broad_filter", Message: message, Fix: fix}
 }
@@ -197,6 +203,7 @@ func (d *deleter) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	d.report.Complete = !d.atLimit
 	d.report.Atomic = d.writes <= 1
 	return d.progress(d.report)
@@ -209,6 +216,7 @@ func (d *deleter) withProgress(err error) error {
 	if !ok || d.writes == 0 {
 		return err
 	}
+
 	e := *cause
 	if len(d.request.Preconditions) > 0 {
 		// Use a distinct reason, so that the client learns that some tuples are gone. A failed precondition
@@ -216,6 +224,7 @@ func (d *deleter) withProgress(err error) error {
 		// could then fail its precondition.
 		e = Error{Reason: apierr.PartiallyDeleted, Field: cause.Field, Fix: "retry the deletion to delete the rest"}
 	}
+
 	amount := fmt.Sprint(d.report.Deleted)
 	if cause.Reason == apierr.UnknownOutcome {
 		amount = "at least " + amount
@@ -249,6 +258,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	if err := prepareDependencies(ctx, d.tenant.service.scheduler, d.reading.page.graph); err != nil {
 		return nil, err
 	}
+
 	var changes []schema.TupleChange
 	seen := map[schema.TupleChange]bool{}
 	var matches, size int
@@ -268,6 +278,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 		}
 		return store.ScanSkipShape
 	}
+
 	hasCountedEnough := func() bool { return counted > d.remaining || (matches > maxAtomicDeletes && !d.request.Strict) }
 	err := d.scan(ctx, d.request.Filter, func(t tuple.Tuple) store.ScanAction {
 		noteShape(t)
@@ -289,6 +300,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if rejected != nil {
 		return nil, managed.withBanLinkWarning(d.reading.page.graph, rejected.underField("filter"))
 	}
@@ -302,6 +314,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 			Fix:      "raise the limit, or allow a partial deletion",
 		}
 	}
+
 	g := d.reading.page.graph
 	if isAtomic := matches <= maxAtomicDeletes && size <= d.maxBytes && counted <= d.remaining; !isAtomic {
 		d.olderSteps, err = d.tenant.findOlderSteps(ctx, d.reading.page.view, g, changes)
@@ -315,6 +328,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 		}
 		d.report.Unsafe = d.olderSteps.addUnsafe(d.report.Unsafe)
 	}
+
 	var steps []schema.Step
 	for _, c := range changes {
 		steps = append(steps, d.olderSteps.step(g, c))
@@ -333,6 +347,7 @@ func (d *deleter) requireSplittable(ctx context.Context) error {
 		if err := p.Filter.ValidatePrecondition(); err != nil {
 			return tupleError(err).underField(fmt.Sprintf("preconditions[%d]", i))
 		}
+
 		isAffected := false
 		err := d.scan(ctx, p.Filter, func(t tuple.Tuple) store.ScanAction {
 			isAffected = d.request.Filter.Matches(t)
@@ -365,6 +380,7 @@ func (d *deleter) deleteStep(ctx context.Context, step schema.Step) error {
 		if d.olderSteps.step(d.reading.page.graph, changeOf(Update{Op: Delete, Tuple: t})) != step {
 			return store.ScanSkipShape
 		}
+
 		if d.isCounted(t) {
 			d.atLimit = d.remaining == 0
 			if d.atLimit {
@@ -372,6 +388,7 @@ func (d *deleter) deleteStep(ctx context.Context, step schema.Step) error {
 			}
 			d.remaining--
 		}
+
 		failed = d.add(ctx, t)
 		if failed != nil {
 			return store.ScanStop
@@ -431,6 +448,7 @@ func (d *deleter) add(ctx context.Context, t tuple.Tuple) error {
 			return err
 		}
 	}
+
 	d.batch = append(d.batch, u)
 	d.size += size
 	if !d.isCounted(t) {
@@ -449,15 +467,18 @@ func (d *deleter) flush(ctx context.Context, requireNoNewMatch bool) error {
 	if requireNoNewMatch && needsWrite {
 		since, err = d.catchUp(ctx)
 	}
+
 	// Release the scheduler slot before blocking on a write.
 	d.reading.ReleaseSlot()
 	if err != nil || !needsWrite {
 		return err
 	}
+
 	r := WriteRequest{Updates: d.batch, Preconditions: d.request.Preconditions, Metadata: d.request.Metadata}
 	if requireNoNewMatch {
 		r.storePreconditions = []store.Precondition{{Kind: store.PreNoneWritten, Filter: d.request.Filter, Since: since}}
 	}
+
 	result, err := d.tenant.write(ctx, d.by, r, view.Incarnation())
 	var rejected *store.OutcomeError
 	isUnmet := errors.As(err, &rejected) && (rejected.Outcome.Code == store.CodePrecondition || rejected.Outcome.Code == store.CodeHorizon)
@@ -468,6 +489,7 @@ func (d *deleter) flush(ctx context.Context, requireNoNewMatch bool) error {
 	if err != nil {
 		return err
 	}
+
 	d.writes++
 	d.report.Deleted += uint64(max(len(d.batch)-d.uncounted-result.Counts.Unchanged, 0))
 	d.report.Token = result.Token

@@ -64,6 +64,7 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	if err != nil {
 		return nil, err
 	}
+
 	constraints, err := constraintChangeAt(v, r.Constraints)
 	if err != nil {
 		return nil, err
@@ -73,6 +74,7 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 		return nil, err
 	}
 	defer compiled.release()
+
 	next := compiled.graph
 	d := &SchemaDiff{Warnings: compiled.warnings, Token: tn.log.token(v)}
 	d.Constraints = constraint.Compare(constraints.old, constraints.next, compiled.results)
@@ -93,6 +95,7 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 			return nil, err
 		}
 	}
+
 	for range v.Shapes() {
 		d.HasTuples = true
 		break
@@ -101,6 +104,7 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	if err != nil {
 		return nil, err
 	}
+
 	t, err := acquireSlot(ctx, tn.service.scheduler)
 	if err != nil {
 		return nil, err
@@ -110,6 +114,7 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	if err != nil {
 		return nil, err
 	}
+
 	d.Orphans, _, err = change.orphans(ctx, t, v, now.Watermark.Time)
 	if err != nil {
 		return nil, err
@@ -117,6 +122,7 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	if d.Rejection == nil && len(d.Orphans) > 0 {
 		d.Rejection = orphansError(ctx, d.Orphans)
 	}
+
 	d.Changes, err = schema.Diff(func() error { return t.Pause(ctx) }, old, next.Schema())
 	if err != nil {
 		return nil, contextError(err)
@@ -127,6 +133,7 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 		return nil, internal(err)
 	}
 	d.Text = text.String()
+
 	// A tenant without a schema has no tuples, so nobody's access changes.
 	if r.ImpactTimeout > 0 && current != nil {
 		private, err := privateMember(r.PrivatePermission, current, next)
@@ -151,10 +158,12 @@ func (s Schemas) rejection(
 	if rejection := cmp.Or(rejectForOpenFGAStore(v, r.Source, r.Constraints), brokenConstraint(next.results)); rejection != nil {
 		return rejection, nil
 	}
+
 	limit, err := tn.service.quotaOf(v.Tenant())
 	if err != nil || limit.MaxSize == NoQuota {
 		return nil, err
 	}
+
 	records, err := s.records(ctx, v, Caller{}, r.Source, constraints)
 	if err != nil {
 		return nil, err

@@ -51,8 +51,10 @@ func (s Schemas) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksDi
 		return nil, err
 	}
 	defer compiled.release()
+
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
+
 	out := &ChecksDiff{Token: ev.Token}
 	end := time.Now().Add(beforeDeadline(ctx, r.Timeout))
 	defer func() { CountChecks(ctx, out.Compared) }()
@@ -63,6 +65,7 @@ func (s Schemas) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksDi
 		if q.Subject.IsWildcard() {
 			q.Subject.ID = UnnamedID
 		}
+
 		var results [2]BatchItemResult
 		for j, g := range [...]*graph.Graph{ev.graph, compiled.graph} {
 			results[j].Result, err = g.Check(ctx, ev.view, &graph.Query{
@@ -84,9 +87,11 @@ func (s Schemas) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksDi
 				results[j].Err = e
 			}
 		}
+
 		if before, after := results[0], results[1]; checkOutcome(before.Decision, before.Err) != checkOutcome(after.Decision, after.Err) {
 			out.Differences = append(out.Differences, CheckDifference{Index: i, Before: before, After: after})
 		}
+
 		out.Compared++
 		if time.Now().After(end) {
 			break

@@ -53,6 +53,7 @@ func describeDraft(ctx context.Context, pause schema.Pauser, reserve reserveFunc
 	if err != nil {
 		return nil, err
 	}
+
 	if fitsInDraft(ast.Definitions) {
 		d.Schema = ast
 	}

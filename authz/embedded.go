@@ -38,11 +38,13 @@ func (r *Reader) Refresh(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	source, _, _ := v.Record(store.SchemaRecord)
 	if source != nil && recordID(source) == recordID(r.rejected) {
 		// This schema has already failed to compile. Do not try again after every change.
 		return r.err
 	}
+
 	g, _, err := tn.graphOf(ctx, v)
 	if err == nil {
 		tn.service.newest.Store(&Evaluator{view: v, graph: g, Token: tn.log.token(v)})

@@ -157,6 +157,7 @@ func queryError(err error) *Error {
 		cycle      *graph.NegativeCycleError
 		caveat     *graph.CaveatError
 	)
+
 	switch {
 	case errors.As(err, &contextual):
 		e := tupleError(contextual.Err).underField(fmt.Sprintf("contextual_tuples[%d]", contextual.Index))
@@ -215,6 +216,7 @@ func caveatError(e *graph.CaveatError) *Error {
 			Err:      e,
 		}
 	}
+
 	out := &Error{
 		Reason:   apierr.CaveatError,
 		Message:  fmt.Sprintf("caveat %s: %v", e.Caveat, e.Err),
@@ -257,6 +259,7 @@ func limitError(e *graph.LimitError) *Error {
 		Err:      e,
 		Metadata: map[string]string{"limit": fmt.Sprint(e.Max)},
 	}
+
 	switch e.Limit {
 	case graph.LimitDepth:
 		out.Fix = "look for a long chain of tuples behind this object, or start all nodes with a higher --max-depth"
@@ -275,6 +278,7 @@ func tupleError(err error) *Error {
 		field    *tuple.FieldError
 		rejected *schema.NotAllowedError
 	)
+
 	switch {
 	case errors.As(err, &rejected):
 		fix := rejected.Hint
@@ -309,6 +313,7 @@ func contextError(err error) *Error {
 		known    *Error
 		overload *work.BudgetError
 	)
+
 	switch {
 	case errors.As(err, &known):
 		return known

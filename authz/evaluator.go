@@ -71,6 +71,7 @@ func (ev *Evaluator) open(ctx context.Context, tn *Tenant, m ModelSelector, c Co
 	if m.RequireOpenFGAStore || m.ID != "" {
 		return ev.openModel(ctx, tn, m)
 	}
+
 	// Fast path: a Reader prepares its newest view in advance, so most of its queries can skip the lookups
 	// below.
 	if newest := tn.service.newest.Load(); newest != nil && c.Mode == Any {
@@ -83,6 +84,7 @@ func (ev *Evaluator) open(ctx context.Context, tn *Tenant, m ModelSelector, c Co
 			return ev.use(ctx, tn, newest.view, newest.graph, newest.Token)
 		}
 	}
+
 	v, err := tn.view(ctx, c)
 	if err != nil {
 		return err
@@ -156,13 +158,16 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 	if len(qs) == 0 {
 		return
 	}
+
 	buffer := newQueryBuffer(ev)
 	defer buffer.release(min(len(qs), checkBatchSize))
 	CountChecks(ctx, len(qs))
+
 	var shared *graph.SharedContextual
 	if r.ContextualEach == nil && len(r.Contextual) > 0 {
 		shared = ev.graph.ShareContextual(ctx, ev.view, buffer.put(0, ev, &qs[0], r.Contextual))
 	}
+
 	batch := ev.service.checker.OpenBatch(ctx, ev.graph, ev.view)
 	defer batch.Close()
 	for first := 0; len(qs) > 0; {
@@ -171,6 +176,7 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 		for i := range n {
 			buffer.put(i, ev, &qs[i], r.contextualOf(first+i)).Shared = shared
 		}
+
 		batch.Check(buffer.queries[:n], buffer.results[:n])
 		for i := range n {
 			out[i] = BatchItemResult{Result: buffer.results[i].Result}
@@ -181,6 +187,7 @@ func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []Batch
 				out[i] = BatchItemResult{Err: err}
 			}
 		}
+
 		first += n
 		qs, out = qs[n:], out[n:]
 		if len(qs) == 0 {

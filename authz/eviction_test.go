@@ -103,6 +103,7 @@ func TestEviction_EndsStreamsAndFreesTheTenant(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	crowdOut(t, w, node)
 	var watchErr, replicaErr error
 	for watchErr == nil {
@@ -117,6 +118,7 @@ func TestEviction_EndsStreamsAndFreesTheTenant(t *testing.T) {
 			t.Errorf("a stream of the evicted tenant has ended with %v, want NODE_NOT_READY", err)
 		}
 	}
+
 	token := watch.Token()
 	replica.Close()
 	endStreams()

@@ -62,10 +62,12 @@ func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expa
 	if err := ev.gaps.requireUnaffected(ev.graph, r.Object.Type, r.Permission); err != nil {
 		return err
 	}
+
 	t := &task{scheduler: ev.service.scheduler}
 	defer t.release()
 	lease := t.Lease(ctx)
 	defer lease.Release()
+
 	tree, cost, err := ev.graph.Expand(ctx, ev.view, &graph.ExpandQuery{
 		Object:       r.Object,
 		Permission:   r.Permission,
@@ -190,6 +192,7 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 		// such side effects, and would present the remedy as harmless.
 		return nil, NotServedByEdge("this edge copies only some permissions, so it cannot tell what else a remedy would change")
 	}
+
 	v, g, err := tn.viewAndGraph(ctx, r.Consistency)
 	if err == nil && r.Model.ID != "" {
 		g, _, err = tn.modelGraph(ctx, v, r.Model.ID)
@@ -203,11 +206,13 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 	if err != nil {
 		return nil, err
 	}
+
 	reading, err := tn.log.readClock(ctx)
 	if err != nil {
 		return nil, err
 	}
 	now := cmp.Or(r.Time, reading.Time())
+
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	q := graph.Query{
@@ -220,11 +225,13 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 		Limits:     tn.service.opts.Limits,
 		Scheduler:  t,
 	}
+
 	why, err := reason.Explain(ctx, g, v, &q)
 	// A failed check can still be explained if it has a root step. Its error is reported below.
 	if why.Root == nil {
 		return nil, queryErrorFor(ctx, err)
 	}
+
 	if tn.log.isPartial() {
 		// IDs that look unknown here may occur in tuples that this edge does not replicate.
 		why.Unknown = nil
@@ -237,12 +244,14 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 			return nil, queryErrorFor(ctx, err)
 		}
 	}
+
 	out := &ExplainResult{CheckResult: CheckResult{Token: tn.log.token(v), Revision: v.Revision(), Time: now}, Why: why}
 	if r.IncludeOrigins {
 		if err := tn.addOrigins(ctx, v, t, out); err != nil {
 			return nil, err
 		}
 	}
+
 	out.Result = Result{Decision: why.Decision, Missing: why.Missing, Steps: why.Steps, Reads: why.Reads, Since: why.Since, Until: why.Until}
 	if err != nil {
 		out.Err = queryErrorFor(ctx, err)
@@ -252,6 +261,7 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 			return nil, queryErrorFor(ctx, err)
 		}
 	}
+
 	why.LimitContexts()
 	return out, nil
 }

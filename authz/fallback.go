@@ -42,6 +42,7 @@ func (l *openLog) catchUpOrFallBack(ctx context.Context) error {
 	if l.service.DefaultMode() != LatestOrAny {
 		return l.catchUp(ctx)
 	}
+
 	err := l.readIndexWhileLed(ctx)
 	if err == nil {
 		return nil
@@ -49,6 +50,7 @@ func (l *openLog) catchUpOrFallBack(ctx context.Context) error {
 	if !errors.Is(err, errLostLeader) {
 		return nodeError(err)
 	}
+
 	switch age := l.LastContact(); {
 	case !l.Ready():
 		return notReady()
@@ -66,8 +68,10 @@ func (l *openLog) readIndexWhileLed(ctx context.Context) error {
 	if l.hasLostLeader() {
 		return errLostLeader
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+
 	// The timer uses a copy of *l, so that l does not escape to the heap on every check.
 	polled := *l
 	var poll func()
@@ -82,6 +86,7 @@ func (l *openLog) readIndexWhileLed(ctx context.Context) error {
 		}
 	}
 	defer time.AfterFunc(leaderPollInterval, poll).Stop()
+
 	err := l.readIndex(ctx)
 	isUnconfirmed := errors.Is(err, l.service.opts.Upstream.ErrAbsent)
 	switch {

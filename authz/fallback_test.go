@@ -67,6 +67,7 @@ func TestDefaultMode_FallsBackOnlyWithoutALeader(t *testing.T) {
 			if c.losesLeader {
 				node.waiting = func() { node.hasLeader.Store(false) }
 			}
+
 			var told []time.Duration
 			mode := DefaultLatestOrAny
 			if c.isOff {
@@ -76,6 +77,7 @@ func TestDefaultMode_FallsBackOnlyWithoutALeader(t *testing.T) {
 				told = append(told, age)
 				return !c.hasNoHeaders
 			}})
+
 			r := newCheckRequest("doc:a", "view", "user:ann")
 			r.Model, r.Consistency = ModelSelector{ID: c.model, RequireOpenFGAStore: true}, Consistency{Mode: s.DefaultMode()}
 			if c.isLatest {

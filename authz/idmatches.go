@@ -70,6 +70,7 @@ func (m *idMatches) consider(o tuple.Object) {
 			return
 		}
 	}
+
 	match := idMatch{matchesPart, o}
 	switch {
 	case o.ID == m.query:
@@ -79,6 +80,7 @@ func (m *idMatches) consider(o tuple.Object) {
 	case strings.HasPrefix(id, m.words[0]):
 		match.rank = matchesBeginning
 	}
+
 	i, _ := slices.BinarySearchFunc(m.best, match, compareMatches)
 	m.best = slices.Insert(m.best, i, match)
 	if len(m.best) > m.limit {

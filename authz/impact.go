@@ -63,6 +63,7 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	if err := tn.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil {
 		return nil, err
 	}
+
 	changes := make([]schema.TupleChange, len(r.Updates))
 	for i, u := range r.Updates {
 		changes[i] = changeOf(u)
@@ -71,17 +72,21 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	if err != nil {
 		return nil, err
 	}
+
 	out := &WritePreview{Token: tn.log.token(v)}
 	q := impact.Query{Old: g, New: g}
 	q.Relation, err = privateMember(r.PrivatePermission, g)
 	if err != nil {
 		return nil, err
 	}
+
 	reading, err := tn.log.readClock(ctx)
 	if err != nil {
 		return nil, err
 	}
 	now := reading.Time()
+
+	// Express the updates as overrides, so that they can be evaluated without being written.
 	for i, u := range r.Updates {
 		override := graph.Override{Tuple: u.Tuple, Effect: graph.EffectWrite}
 		switch _, exists := liveTuple(v, override.Key(), now); {
@@ -97,6 +102,7 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 		case u.Op == Delete:
 			override = graph.Hide(override.Key())
 		}
+
 		switch {
 		case !isOpenFGAStore(v) || checkUpdate(g, &u) == nil:
 			q.Tuples = append(q.Tuples, override)
@@ -105,6 +111,7 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 			// same key, so treat it as a deletion.
 			q.Tuples = append(q.Tuples, graph.Hide(override.Key()))
 		}
+
 		if u.Op != Delete {
 			out.addUnknown(ctx, v, override.Key())
 		}
@@ -114,16 +121,19 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 			out.LiftedBans = append(out.LiftedBans, i)
 		}
 	}
+
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	if err := requireConstraints(ctx, t, v, r.Updates); err != nil {
 		return nil, err
 	}
+
 	kept, err := reason.FindKept(ctx, g, v, graph.Query{Overrides: q.Tuples, Now: now, Limits: tn.service.opts.Limits, Scheduler: t})
 	if err != nil {
 		return nil, queryErrorFor(ctx, err)
 	}
 	out.Kept = kept
+
 	out.Impact, err = tn.compare(ctx, v, t, limit, q)
 	if err != nil {
 		return nil, err

@@ -229,6 +229,7 @@ func TestImport_KeepsItsOrderWhileTheSchemaChanges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		const rounds, changes = 50, 5
 		var changed atomic.Int32
 		settled, done := make(chan struct{}), make(chan struct{})
@@ -241,6 +242,7 @@ func TestImport_KeepsItsOrderWhileTheSchemaChanges(t *testing.T) {
 				}
 			}
 		}()
+
 		added, last := make(chan error, 1), 0
 		go func() {
 			defer i.Close()
@@ -255,6 +257,7 @@ func TestImport_KeepsItsOrderWhileTheSchemaChanges(t *testing.T) {
 			}
 			added <- nil
 		}()
+
 		for more := true; more && err == nil; {
 			if more, err = i.Next(ctx); more {
 				select {
@@ -264,6 +267,7 @@ func TestImport_KeepsItsOrderWhileTheSchemaChanges(t *testing.T) {
 			}
 		}
 		close(settled)
+
 		if err != nil {
 			t.Fatal(err)
 		}

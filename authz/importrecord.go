@@ -98,6 +98,7 @@ func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
 		cleanup.Records = append(cleanup.Records, store.RecordUpdate{Key: key, Delete: true})
 		cleanup.Preconditions = append(cleanup.Preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: key, Value: value})
 	}
+
 	if unfinished >= maxImports && i.resumable {
 		return &Error{
 			Reason:  apierr.LimitExceeded,
@@ -108,6 +109,7 @@ func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
 			Fix:     fmt.Sprintf("finish some of them; an import is forgotten %d days after its last batch", int(importTTL.Hours()/24)),
 		}
 	}
+
 	if len(cleanup.Records) > 0 {
 		// Ignore errors. A later import will try again.
 		_, _ = i.tenant.log.replicate(ctx, cleanup)

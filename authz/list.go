@@ -101,6 +101,7 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
+
 	l, err := tn.list(ctx, r.Model, r.Consistency, r.Cursor, d, r.entry())
 	if err != nil {
 		return nil, err
@@ -109,6 +110,7 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 		l.origin.recordList(ctx, &l.entry, err)
 		return nil, err
 	}
+
 	l.limit, l.include = r.Limit, r.Include
 	q := graph.ObjectsQuery{
 		Type:       r.Type,
@@ -121,6 +123,7 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 		Scheduler:  l.task,
 		Prefix:     r.Prefix,
 	}
+
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip, q.Choices = skip, l.choices
 		q.NoIDs = l.noIDs
@@ -143,10 +146,12 @@ func (tn *Tenant) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
+
 	l, err := tn.list(ctx, r.Model, r.Consistency, r.Cursor, d, r.entry())
 	if err != nil {
 		return nil, err
 	}
+
 	l.limit, l.include = r.Limit, r.Include
 	q := graph.SubjectsQuery{
 		Object:           r.Object,
@@ -163,6 +168,7 @@ func (tn *Tenant) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 		Scheduler:        l.task,
 		Prefix:           r.Prefix,
 	}
+
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip, q.Choices = skip, l.choices
 		q.NoIDs = l.noIDs
@@ -187,6 +193,7 @@ func (tn *Tenant) list(ctx context.Context, model ModelSelector, c Consistency, 
 	if model.ID != "" {
 		query.add("model", model.ID)
 	}
+
 	var origin Evaluator
 	p, err := origin.openPage(ctx, tn, model, c, cursor, query.sum())
 	if err == nil && cursor != "" && !p.hasOffset {
@@ -200,6 +207,7 @@ func (tn *Tenant) list(ctx context.Context, model ModelSelector, c Consistency, 
 		origin.recordList(ctx, &entry, err)
 		return nil, err
 	}
+
 	return &List{
 		Token:    origin.Token,
 		Time:     p.now,
@@ -221,6 +229,7 @@ func (ev *Evaluator) openPage(ctx context.Context, tn *Tenant, model ModelSelect
 		}
 		return &page{tenant: tn, view: ev.view, history: historyOf(tn.log.Source), graph: ev.graph, now: ev.Time, query: query}, nil
 	}
+
 	*ev = Evaluator{service: tn.service, tenant: tn.name.shown, recording: tn.recording, mode: Exactly, Model: model.ID}
 	p, err := tn.page(ctx, c, cursor, query)
 	if err == nil && model.ID != "" {
@@ -229,6 +238,7 @@ func (ev *Evaluator) openPage(ctx context.Context, tn *Tenant, model ModelSelect
 	if err != nil {
 		return nil, err
 	}
+
 	ev.view = p.view
 	ev.Token = tn.log.token(p.view)
 	ev.Time = p.now
@@ -243,6 +253,7 @@ func (ev *Evaluator) openPage(ctx context.Context, tn *Tenant, model ModelSelect
 // automatically.
 func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 	defer l.ReleaseSlot()
+
 	remaining := l.limit
 	// stopped is true if the walk ended early. isAbandoned is true if it ended because yield returned false.
 	var stopped, isAbandoned bool
@@ -258,6 +269,7 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 			failure = resultError(ctx, r.ID, r.Err)
 			return false
 		}
+
 		// Advance the cursor past omitted results too. Otherwise the next page would count them again.
 		l.position = r.Position
 		if r.Choices != l.choices {
@@ -267,6 +279,7 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 			l.Omitted.add(r.Missing)
 			return true
 		}
+
 		remaining--
 		if r.Err != nil {
 			r.Err = queryErrorFor(ctx, r.Err)
@@ -276,11 +289,13 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 		stopped = isAbandoned
 		return !stopped
 	})
+
 	if failure != nil {
 		err = failure
 	} else if err != nil {
 		err = listError(ctx, err)
 	}
+
 	// When a replica abandons a list, it sends the query to the cluster, which logs it.
 	if !isAbandoned || l.origin.recording == recordAll {
 		l.origin.recordList(ctx, &l.entry, err)

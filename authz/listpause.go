@@ -124,6 +124,7 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	ctx, cancel := context.WithCancel(ctx)
 	w.Context = ctx
 	w.take = func(r Listed) bool { return r.Position <= l.position || take(r) }
+
 	_, isPaused := w.resume()
 	l.entry.Reads += w.progress.Reads - w.charged
 	w.task.release()
@@ -133,6 +134,7 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	if !isPaused {
 		return w.err
 	}
+
 	w.position, w.key.choices = l.position, l.choices
 	w.charged = w.progress.Reads
 	w.owner = work.Of(ctx).Owner()

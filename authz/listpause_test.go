@@ -52,12 +52,14 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 			texts = append(texts, fmt.Sprintf("doc:%d#banned@user:ann", i))
 		}
 	}
+
 	r := objectsOf("user:ann")
 	for part := range slices.Chunk(texts, 5000) {
 		r.Consistency = Consistency{AtLeast, w.touch(part...)}
 	}
 	whole, _ := w.objects(r)
 	r.Consistency = Consistency{}
+
 	page := func(cursor string, from, limit int) (next string, reads int) {
 		t.Helper()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -67,6 +69,7 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var ids []string
 		if err := l.Each(ctx, func(x Listed) bool { ids = append(ids, x.ID); return true }); err != nil {
 			t.Fatal(err)
@@ -76,8 +79,10 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 		}
 		return l.Cursor(), l.entry.Reads
 	}
+
 	_, early := page("", 0, 100)
 	first, _ := page("", 0, 7000)
+
 	// The list's view does not have these tuples.
 	w.touch("doc:new#viewer@user:ann", "doc:1#banned@user:ann")
 	second, resumed := page(first, 7000, 100)
@@ -87,6 +92,7 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 	page(third, 7200, 100)
 	// This page resumes the walk of the page that was requested twice, which is 100 results behind.
 	last, skipped := page(third, 7200, 100)
+
 	if resumed > 2*early || skipped > 3*early || repeated < 10*early {
 		t.Errorf("reads: %d early, %d resumed, %d after skipping a page, %d repeated", early, resumed, skipped, repeated)
 	}

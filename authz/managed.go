@@ -152,18 +152,21 @@ func (m managers) banLinkWarning(g *graph.Graph, typ, relation string) string {
 	if definition == nil {
 		return ""
 	}
+
 	var link string
 	var grants, mixed []string
 	for _, r := range definition.Relations {
 		if r.IsPermission() {
 			continue
 		}
+
 		name, polarity := typ+"#"+r.Name, g.Dependencies().Polarity(typ, r.Name)
 		_, sync := m.find(name + "@")
 		isBanLink := sync != "" && polarity != schema.Grants && g.Dependencies().IsTupleset(typ, r.Name)
 		if isBanLink && (link == "" || r.Name == relation) {
 			link = name
 		}
+
 		switch polarity {
 		case schema.Grants:
 			grants = append(grants, name)
@@ -174,10 +177,12 @@ func (m managers) banLinkWarning(g *graph.Graph, typ, relation string) string {
 	if link == "" {
 		return ""
 	}
+
 	warning := fmt.Sprintf("deleting the row would lift the bans that the %s inherits through %s, so", typ, link)
 	if link != typ+"#"+relation {
 		warning = fmt.Sprintf("if the row also holds %s, deleting it would lift the bans that the %s inherits; in that case, update the row instead, or", link, typ)
 	}
+
 	warning += " first delete any objects below that " + typ
 	if len(grants) > 0 {
 		warning += fmt.Sprintf(", and its own grants (%s)", strings.Join(grants, ", "))
@@ -209,6 +214,7 @@ func requireWriter(v store.View, c *store.Command, writer string) error {
 	if (writer == "" && m.isEmpty()) || tenantname.Name(v.Tenant()).IsRestoring() {
 		return nil
 	}
+
 	for i := range c.Updates {
 		u := &c.Updates[i]
 		_, manager := m.of(u)

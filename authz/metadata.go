@@ -28,6 +28,7 @@ func checkMetadata(text string) error {
 			Metadata: map[string]string{"limit": fmt.Sprint(MaxMetadataBytes)},
 		}
 	}
+
 	_, err := tuple.DecodeContext([]byte(text))
 	if err != nil || !utf8.ValidString(text) || json.Unmarshal([]byte(text), new(any)) != nil {
 		return fieldError(&tuple.FieldError{

@@ -68,6 +68,7 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, r MigrationWrit
 	if err := checkRunID("run_id", r.RunID); err != nil {
 		return err
 	}
+
 	v, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return err
@@ -76,8 +77,10 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, r MigrationWrit
 	if !hasMarker || (string(current) != r.RunID && !r.TakeOver) {
 		return migrationEnded(tn.name.shown)
 	}
+
 	fenced := tn.Retrying()
 	if string(current) != r.RunID {
+		// Take over from the other run. This write is fenced with that run's ID.
 		fenced.log.migrationRunID = string(current)
 		_, err := fenced.log.propose(ctx, store.Command{
 			Kind:        store.KindWrite,
@@ -93,11 +96,13 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, r MigrationWrit
 		}
 	}
 	fenced.log.migrationRunID = r.RunID
+
 	if r.Schema != "" {
 		if _, _, err := fenced.Schemas().Write(ctx, by, WriteSchemaRequest{Source: r.Schema, SkipUnchanged: true, AllowUnusedValues: true}); err != nil {
 			return err
 		}
 	}
+
 	switch {
 	case isOpenFGAStore(v):
 		st := OpenFGAStore{fenced}

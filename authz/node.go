@@ -39,6 +39,7 @@ func OperationError(err error) *Error {
 		}
 		return &Error{Reason: reason, Message: message, Fix: fix, Err: err}
 	}
+
 	e := nodeError(err)
 	if e.Reason == apierr.UnknownOutcome {
 		e.Message = "the outcome of the operation is unknown"

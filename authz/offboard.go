@@ -85,6 +85,7 @@ func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use
 				Fix:      "preview the offboarding again",
 			}
 		}
+
 		var previewed []Precondition
 		if !r.SkipPreview {
 			previewed = []Precondition{{Kind: UpdatesUnchanged, Since: o.Start}}
@@ -92,6 +93,7 @@ func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use
 		if err := o.apply(ctx, by, previewed...); err != nil {
 			return err
 		}
+
 		o.ev.task.release()
 		after, err := s.tenant.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: o.Token})
 		if err != nil {
@@ -115,16 +117,19 @@ func (o *Offboarding) findEffects(ctx context.Context, subject tuple.Subject, af
 	q := review.Query{Scope: review.OfSubject, Target: subject, Permissions: reviewedPermissions(before.graph, "", "")}
 	overrideLease := before.task.Lease(ctx)
 	defer overrideLease.Release()
+
 	var err error
 	q.Overrides, err = o.hideDeleted(ctx, overrideLease)
 	if err == nil {
 		err = o.findOrphans(ctx, q)
 	}
+
 	if after != before && (err == nil || exceedsBudget(err)) {
 		// The deleted tuples are gone from this view, so the review needs no overrides.
 		q.Overrides, err = nil, nil
 		overrideLease.Release()
 	}
+
 	if err == nil {
 		o.Remaining, err = after.review(ctx, o.tenant, ReviewRequest{Target: subject, AsSubject: true}, q, o.reviewLease)
 	}
@@ -135,6 +140,7 @@ func (o *Offboarding) findEffects(ctx context.Context, subject tuple.Subject, af
 	if err != nil {
 		return err
 	}
+
 	// A removal that is not rejected keeps only bans. They leave at most public access, which is certain even if
 	// the review is incomplete.
 	mayHideAccess := o.Remaining.Incomplete != "" && o.Rejection != nil
@@ -201,15 +207,19 @@ func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use fun
 			Fix:     "omit the relation to delete the whole object, or delete the userset's tuples by filter",
 		}
 	}
+
 	return s.tenant.planRemoval(ctx, "subject", r.Subject.Object(), false, func(removal *Removal) error {
 		ev := removal.ev
 		o := &Offboarding{Removal: removal, HasMoreOrphans: true, orphanLease: ev.task.Lease(ctx), reviewLease: ev.task.Lease(ctx)}
 		defer o.orphanLease.Release()
 		defer o.reviewLease.Release()
+
 		// The report is computed under the newest model, so that model must define the subject's type.
 		if err := ev.validateTarget("subject", r.Subject); err != nil {
 			return err
 		}
+
+		// The plan ID changes whenever the schema or the tuples to delete change.
 		_, schemaRevision, _ := ev.view.Record(store.SchemaRecord)
 		d := newDigest("offboarding")
 		d.add(r.Subject.String(), fmt.Sprint(ev.view.Incarnation(), schemaRevision))
@@ -224,6 +234,7 @@ func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use fun
 		}
 		sum := d.sum()
 		o.PlanID = hex.EncodeToString(sum[:])
+
 		return use(o)
 	})
 }

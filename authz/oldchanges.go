@@ -53,12 +53,14 @@ func (l *openLog) oldRevisions(ctx context.Context, tenant string, after, until 
 	// audit trail omits large values.
 	q := audit.WritesQuery{Tenant: tenant, After: after, Until: min(until, max(l.Store().Horizon(), after+1))}
 	_, q.ClusterIncarnation = l.clusterIncarnation()
+
 	err = l.service.trail.readChanges(ctx, func(ctx context.Context) (err error) {
 		var records []audit.Record
 		records, next, err = l.full().AuditedWrites(ctx, q)
 		if err != nil {
 			return err
 		}
+
 		for i := range records {
 			r := &records[i]
 			if i == 0 || r.Revision != records[i-1].Revision {
@@ -107,6 +109,7 @@ func (o *oldRevision) add(r *audit.Record) error {
 	if r.Metadata != "" {
 		o.metadata, o.isMetadataCut = r.Metadata, r.IsMetadataCut
 	}
+
 	for _, text := range r.Deleted {
 		t, err := tuple.ParseTuple(text)
 		if err != nil {
@@ -119,6 +122,7 @@ func (o *oldRevision) add(r *audit.Record) error {
 			o.deleted = append(o.deleted, t)
 		}
 	}
+
 	for _, text := range r.Written {
 		t, err := tuple.ParseTuple(text)
 		if err != nil {

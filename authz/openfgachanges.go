@@ -77,11 +77,13 @@ func (s *OpenFGAStore) ReadChanges(ctx context.Context, r OpenFGAChangesRequest)
 	if err != nil {
 		return nil, "", err
 	}
+
 	d := newDigest("changes")
 	d.add(tn.name.shown)
 	c := &openFGAChangeReader{tenant: tn, latest: v, typ: r.Type, out: timedPage{limit: r.Limit}, page: page{tenant: tn, query: d.sum()}}
 	now := time.Unix(0, tn.service.now())
 	retention := tn.log.full().Retention()
+
 	err = c.begin(ctx, r, now, retention)
 	if err == nil && c.isInitial {
 		c.page.position, err = s.readPage(ctx, &c.page, tuple.Filter{Type: r.Type}, &c.out)
@@ -96,6 +98,7 @@ func (s *OpenFGAStore) ReadChanges(ctx context.Context, r OpenFGAChangesRequest)
 	if err != nil {
 		return nil, "", err
 	}
+
 	// The difference is negative if the time has been set back.
 	age := now.Sub(time.Unix(0, c.page.now)).Abs()
 	isTokenFresh := age < renewAfter && (retention < 0 || age < retention/4)
@@ -118,6 +121,7 @@ func (c *openFGAChangeReader) begin(ctx context.Context, r OpenFGAChangesRequest
 		}
 		return nil
 	}
+
 	// Start with the tuples that existed half the retention period ago. If the history is kept forever, start
 	// at its beginning.
 	var start time.Time
@@ -161,6 +165,7 @@ func changesTooOld(r OpenFGAChangesRequest) *Error {
 		Message: "some of the requested changes are in neither the history nor the audit trail",
 		Fix:     "discard your copy, and start again without a token and a start time",
 	}
+
 	switch {
 	case r.Token != "":
 		// The error is already about the token.
@@ -202,6 +207,7 @@ func (c *openFGAChangeReader) resume(ctx context.Context, r OpenFGAChangesReques
 	if err != nil {
 		return err
 	}
+
 	position, ok := bytes.CutPrefix(cur.Position, c.typePrefix())
 	if !ok {
 		e := cursorError(apierr.CursorMismatch, r.Token, "the token belongs to a request for another type", "send the type with which you received it")
@@ -212,6 +218,7 @@ func (c *openFGAChangeReader) resume(ctx context.Context, r OpenFGAChangesReques
 	if n <= 0 {
 		return internal(fmt.Errorf("token of changes has position %x", position))
 	}
+
 	c.revision, c.skip = cur.Revision, skip
 	c.isInitial = n < len(position)
 	if c.isInitial {
@@ -237,6 +244,7 @@ type timedRevision struct {
 func (c *openFGAChangeReader) readChanges(ctx context.Context) error {
 	t := task{scheduler: c.tenant.service.scheduler}
 	defer t.release()
+
 	end := time.Now().Add(beforeDeadline(ctx, maxPageTime))
 	for c.revision < c.latest.Revision() && (!c.hasReadTrail || time.Now().Before(end)) {
 		revisions, next, err := c.fromHistory()
@@ -247,6 +255,7 @@ func (c *openFGAChangeReader) readChanges(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		for _, r := range revisions {
 			if isFull := c.readRevision(r); isFull {
 				return nil

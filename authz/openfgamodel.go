@@ -62,6 +62,7 @@ func (s *OpenFGAStore) WriteModel(ctx context.Context, by Caller, m Model) (id s
 	if err != nil {
 		return "", err
 	}
+
 	err = s.changeModels(ctx, by, func(c *modelChange) (err error) {
 		m.ID, err = nextModelID(ulid.Timestamp(time.Unix(0, tn.service.now())), c.newest)
 		if err != nil {
@@ -107,9 +108,11 @@ func (s *OpenFGAStore) addModel(ctx context.Context, c *modelChange, m Model, si
 			return err
 		}
 	}
+
 	if err := s.tenant.requireSyncsFitModel(ctx, c.view, m.Schema); err != nil {
 		return err
 	}
+
 	c.preconditions, err = s.tenant.requireSingle(ctx, c.view, constraints)
 	c.preconditions = append(c.preconditions, store.Precondition{Kind: store.PreRecordUnchanged, Record: syncTableRecord, Since: c.view.Revision()})
 	c.addModel(m, size, constraints)
@@ -130,12 +133,14 @@ func (s *OpenFGAStore) changeModels(ctx context.Context, by Caller, change func(
 		if err := change(collected); err != nil || len(collected.records) == 0 {
 			return err
 		}
+
 		c := collected.command(by)
 		part, isPart := collected.firstPart(&c)
 		if isPart {
 			c = part.command(by)
 		}
 		c.CompiledSize = collected.compiledSize
+
 		_, err = tn.log.propose(ctx, c)
 		if err == nil && isPart {
 			continue
@@ -160,6 +165,7 @@ func (s *OpenFGAStore) importModel(ctx context.Context, by Caller, m Model, asse
 	if err != nil {
 		return err
 	}
+
 	return s.changeModels(ctx, by, func(c *modelChange) error {
 		old, _, exists := modelAt(c.view, m.ID)
 		switch {
@@ -218,6 +224,7 @@ func (s *OpenFGAStore) Models(ctx context.Context, from string, limit int) (mode
 	if err != nil {
 		return nil, "", err
 	}
+
 	id, err := tn.log.keyOfCursor(from, "models", tn.name.shown)
 	if err != nil {
 		return nil, "", err
@@ -225,6 +232,7 @@ func (s *OpenFGAStore) Models(ctx context.Context, from string, limit int) (mode
 	if id == "" {
 		id = NewestModelAt(v)
 	}
+
 	for size := 0; id != ""; {
 		m, previous, ok := modelAt(v, id)
 		if !ok {
@@ -289,6 +297,7 @@ func (ev *Evaluator) openModel(ctx context.Context, tn *Tenant, m ModelSelector)
 	if err != nil {
 		return err
 	}
+
 	g, id, err := tn.modelGraph(ctx, v, m.ID)
 	if err != nil {
 		if ev.mode != Latest && (hasDetail(err, apierr.ResourceNotFound, apierr.ResourceModel) || hasDetail(err, apierr.SchemaNotFound, apierr.ResourceModel)) {
@@ -297,6 +306,7 @@ func (ev *Evaluator) openModel(ctx context.Context, tn *Tenant, m ModelSelector)
 		}
 		return err
 	}
+
 	ev.Model = id
 	if err := ev.use(ctx, tn, v, g, tn.log.token(v)); err != nil {
 		return err
@@ -322,6 +332,7 @@ func (tn *Tenant) modelGraph(ctx context.Context, v store.View, model string) (g
 		g, _, err = tn.graphOf(ctx, v)
 		return g, newest, err
 	}
+
 	text := modelText(v, model)
 	if text == nil {
 		return nil, "", unknownModel(model)

@@ -31,6 +31,7 @@ func (tn *Tenant) findOlderTuples(ctx context.Context, v store.View, g *graph.Gr
 			search.pending = append(search.pending, u.Tuple)
 		}
 	}
+
 	hasWrongContext := map[tuple.Tuple]bool{}
 	allows := func(model *graph.Graph, t tuple.Tuple) bool {
 		err := model.CheckTuple(t)
@@ -42,6 +43,7 @@ func (tn *Tenant) findOlderTuples(ctx context.Context, v store.View, g *graph.Gr
 	if err := search.try(ctx, g, allows); err != nil || len(search.pending) == 0 {
 		return nil, err
 	}
+
 	search.pending = slices.DeleteFunc(search.pending, func(t tuple.Tuple) bool { return checkImportedOpenFGAUpdate(nil, &Update{Op: Touch, Tuple: t}) != nil })
 	found := olderModelTuples{}
 	err := search.tryOlderModels(ctx, v, func(model *graph.Graph, t tuple.Tuple) bool {
@@ -51,6 +53,7 @@ func (tn *Tenant) findOlderTuples(ctx context.Context, v store.View, g *graph.Gr
 	if err != nil || len(search.pending) == 0 {
 		return found, err
 	}
+
 	copied := copiedShapes(v)
 	for _, t := range search.pending {
 		// Accept a tuple of an imported shape, unless its context does not fit its condition. A ban with such
@@ -71,6 +74,7 @@ func (tn *Tenant) findOlderSteps(ctx context.Context, v store.View, g *graph.Gra
 	if !isOpenFGAStore(v) {
 		return nil, nil
 	}
+
 	search := olderModelSearch{tenant: *tn}
 	seen := map[tuple.Tuple]bool{}
 	for _, c := range changes {
@@ -82,6 +86,7 @@ func (tn *Tenant) findOlderSteps(ctx context.Context, v store.View, g *graph.Gra
 	if err := search.try(ctx, g, storesRelation); err != nil {
 		return nil, err
 	}
+
 	steps := olderModelSteps{}
 	err := search.tryOlderModels(ctx, v, func(model *graph.Graph, t tuple.Tuple) bool {
 		if !storesRelation(model, t) {
@@ -269,11 +274,13 @@ func copiedShapeRecords(v store.View, updates []Update) []store.RecordUpdate {
 			continue
 		}
 		seen[shape] = true
+
 		digest := shapeDigestOf(shape)
 		if !copied[digest] {
 			list = append(list, digest[:]...)
 		}
 	}
+
 	if len(list) == 0 {
 		return nil
 	}

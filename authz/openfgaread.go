@@ -62,6 +62,7 @@ func (s *OpenFGAStore) Read(ctx context.Context, r OpenFGAReadRequest) (tuples [
 	if err != nil {
 		return nil, "", err
 	}
+
 	d := newDigest("store")
 	d.add(tn.name.shown)
 	d.addFilter(r.Filter)
@@ -71,6 +72,7 @@ func (s *OpenFGAStore) Read(ctx context.Context, r OpenFGAReadRequest) (tuples [
 			return nil, "", err
 		}
 	}
+
 	out := timedPage{limit: r.Limit}
 	position, err := s.readPage(ctx, p, r.Filter, &out)
 	if err != nil || position == nil {

@@ -104,6 +104,7 @@ func (st OpenFGAStoreInfo) record() (store.RecordUpdate, error) {
 			Fix:     fmt.Sprintf("use 1 to %d bytes of UTF-8, without control characters", maxOpenFGAStoreName),
 		}
 	}
+
 	// Other years are not valid protobuf timestamps, so one such store would make every list of stores fail.
 	if year := st.Created.UTC().Year(); year < 1 || year > 9999 {
 		return store.RecordUpdate{}, &Error{
@@ -113,6 +114,7 @@ func (st OpenFGAStoreInfo) record() (store.RecordUpdate, error) {
 			Fix:     "use a time in the years 1 to 9999",
 		}
 	}
+
 	value, err := json.Marshal(st)
 	if err != nil {
 		return store.RecordUpdate{}, internal(err)
@@ -129,6 +131,7 @@ func (s OpenFGAStores) Create(ctx context.Context, by Caller, name string) (Open
 			Fix:     `use a key without "tenants="`,
 		}
 	}
+
 	now := time.Unix(0, s.service.now()).UTC()
 	id, err := ulid.New(ulid.Timestamp(now), ulid.DefaultEntropy())
 	if err != nil {
@@ -196,6 +199,7 @@ func (s OpenFGAStores) Load(ctx context.Context, by Caller, id, name string, m M
 	if err != nil {
 		return false, err
 	}
+
 	size, err := s.service.compiler.checkModel(ctx, m)
 	if err != nil {
 		return false, err
@@ -204,6 +208,7 @@ func (s OpenFGAStores) Load(ctx context.Context, by Caller, id, name string, m M
 	if err != nil {
 		return false, err
 	}
+
 	_, err = tn.openFGAStoreView(ctx, Latest)
 	if isAbsent(err) {
 		err = tn.log.ensureOpenFGAStore(ctx, by, OpenFGAStoreInfo{ID: id, Name: name, Created: time.Unix(0, s.service.now()).UTC()})
@@ -211,6 +216,7 @@ func (s OpenFGAStores) Load(ctx context.Context, by Caller, id, name string, m M
 	if err != nil && !hasReason(err, apierr.TenantAlreadyExists) {
 		return false, err
 	}
+
 	st := &OpenFGAStore{tn}
 	err = st.changeModels(ctx, by, func(c *modelChange) (err error) {
 		loaded = c.newest == ""
@@ -249,6 +255,7 @@ func (s OpenFGAStores) Delete(ctx context.Context, by Caller, id string) error {
 	if err != nil {
 		return err
 	}
+
 	found, end, err := s.service.beginDeletion(ctx, []string{name.stored})
 	if err != nil {
 		return err
@@ -257,6 +264,7 @@ func (s OpenFGAStores) Delete(ctx context.Context, by Caller, id string) error {
 	if found[name.stored].StoreRecord == nil {
 		return s.service.own.unknownTenant(name)
 	}
+
 	return s.log().proposeIdempotent(ctx, store.Command{
 		Kind:        store.KindDeleteTenant,
 		Tenant:      name.stored,
@@ -280,6 +288,7 @@ func (s OpenFGAStores) List(ctx context.Context, name, from string, limit int) (
 	if err != nil {
 		return nil, "", err
 	}
+
 	for t, err := range s.service.visibleTenants(ctx, after, limit+1) {
 		if err != nil {
 			return nil, "", err

@@ -169,6 +169,7 @@ func TestOpenFGAStores_AreListedByNameAndPrivileges(t *testing.T) {
 func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	w, ctx := newOpenFGAWorld(t), t.Context()
 	w.want("no model", "SCHEMA_NOT_FOUND/model", w.decideBy("", "doc:a", "user:ann", ""))
+
 	future := modelOf(secondModel)
 	// The model comes from a server whose clock is ahead.
 	future.ID = "0AAAAAAAAAZZZZZZZZZZZZZZZZ"
@@ -177,9 +178,11 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 		return outcomeOf(t, err)
 	}
 	w.want("import", "ok", importFuture())
+
 	large := Model{Original: make([]byte, 256<<10), Schema: firstModel + "\n//" + strings.Repeat("x", 50_000)}
 	harness.Must(w.store(ctx).WriteModel(ctx, ann, large))
 	before := w.cluster.Store().OwnerSize(w.id, work.Tenant(w.id))
+
 	// This handle does not retry writes, so no request IDs add to the tenant's size.
 	st := &OpenFGAStore{*w.in(w.id).open()}
 	ids := make([]string, 20)
@@ -196,6 +199,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	if grown := w.cluster.Store().OwnerSize(w.id, work.Tenant(w.id)) - before; grown > 20_000 {
 		t.Errorf("20 equal models take %d bytes", grown)
 	}
+
 	var listed []string
 	pages := 0
 	for from := ""; pages == 0 || from != ""; pages++ {
@@ -208,12 +212,14 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 			listed = append(listed, m.ID)
 		}
 	}
+
 	slices.Sort(ids)
 	slices.Reverse(listed)
 	w.want("pages of 3 MiB", 2, pages)
 	w.want("order of commits", ids, listed[2:])
 	w.want("ascending", true, slices.IsSorted(listed))
 	w.want("oldest", future, harness.Must(w.store(ctx).Model(ctx, listed[0])))
+
 	future.Original = []byte("other")
 	w.want("other content", "INVALID_STATE/model_conflict model.id", importFuture())
 }

@@ -35,6 +35,7 @@ func (s *OpenFGAStore) Write(ctx context.Context, by Caller, r OpenFGAWriteReque
 	_, err = s.write(ctx, by, updates, func(v store.View, c *store.Command) error {
 		c.AcceptEqual = r.IgnoreExisting
 		c.RejectAbsent = !r.IgnoreMissing
+
 		g, id, err := tn.modelGraph(ctx, v, r.Model)
 		model = id
 		switch {
@@ -52,6 +53,7 @@ func (s *OpenFGAStore) Write(ctx context.Context, by Caller, r OpenFGAWriteReque
 				_, c.SchemaRevision, _ = v.Record(store.SchemaRecord)
 			}
 		}
+
 		return checkEach(ctx, tn.service.scheduler, g, updates, checkOpenFGAUpdate)
 	})
 	if err != nil {
@@ -85,6 +87,7 @@ func (s *OpenFGAStore) write(ctx context.Context, by Caller, updates []Update, v
 		if err != nil {
 			return store.Command{}, err
 		}
+
 		tn.chargeRequest(ctx)
 		c := store.Command{
 			Kind:        store.KindWrite,
@@ -114,6 +117,7 @@ func openFGAWriteError(err error, deletes int) error {
 	if _, scanErr := fmt.Sscanf(e.Field, "updates[%d]", &i); scanErr != nil {
 		return err
 	}
+
 	renamed := *e
 	list := "deletes"
 	if i >= deletes {
@@ -122,6 +126,7 @@ func openFGAWriteError(err error, deletes int) error {
 	}
 	_, subfield, _ := strings.Cut(e.Field, ".tuple")
 	renamed.Field = fmt.Sprintf("%s[%d]%s", list, i, subfield)
+
 	switch e.Reason {
 	case apierr.DuplicateUpdate:
 		renamed.Message = truncate(e.Value) + " occurs twice in the write"

@@ -90,6 +90,8 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	}
 	stored := storedRelations(v)
 	order := &Order{IsTenantEmpty: len(stored) == 0}
+
+	// Use the schema that will be in effect when the updates are written.
 	var g *graph.Graph
 	if r.Schema == "" {
 		g, _, err = tn.graphOf(ctx, v)
@@ -118,6 +120,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
+
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	changes := make([]schema.TupleChange, len(r.Updates))
@@ -126,6 +129,8 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		return nil, err
 	}
 	now := reading.Time()
+
+	// Validate each update, and find out what it would overwrite.
 	single := v.SingleRelations()
 	for i, u := range r.Updates {
 		if err := t.yield(ctx); err != nil {
@@ -142,6 +147,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		if err := check(g, &u); err != nil {
 			return nil, tupleError(err).underField(fmt.Sprintf("updates[%d].tuple", i))
 		}
+
 		changes[i] = changeOf(u)
 		o := OrderedUpdate{IsSingle: single.Has(u.Tuple.Object.Type, u.Tuple.Relation)}
 		if isConditional, isStored := stored[changes[i]]; isStored && u.Op == Touch {
@@ -155,7 +161,10 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
+	// Release the scheduler slot now, because findOlderSteps may wait for one.
 	t.release()
+
+	// Assign the steps, taking older OpenFGA models into account.
 	steps, err := tn.findOlderSteps(ctx, v, g, changes)
 	if err != nil {
 		return nil, err
@@ -198,6 +207,7 @@ func (tn *Tenant) changedParts(ctx context.Context, v store.View, next *graph.Gr
 	if err != nil {
 		return nil, err
 	}
+
 	t, err := acquireSlot(ctx, tn.service.scheduler)
 	if err != nil {
 		return nil, err
@@ -207,6 +217,7 @@ func (tn *Tenant) changedParts(ctx context.Context, v store.View, next *graph.Gr
 	if err != nil {
 		return nil, contextError(err)
 	}
+
 	for _, c := range changes {
 		changed = append(changed, strings.Trim(c.Type+"#"+c.Name, "#"))
 	}

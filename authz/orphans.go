@@ -95,6 +95,7 @@ func (c *schemaChange) eachOrphan(ctx context.Context, t *task, v store.View, yi
 		if c.caveats[i] == nil {
 			return yield(i, f, nil)
 		}
+
 		problem, ok := checked[f.Caveat]
 		if !ok {
 			if len(checked) == maxCheckedContexts {
@@ -162,6 +163,7 @@ func (s Schemas) clearOrphans(ctx context.Context, by Caller, v store.View, c *s
 		return false, err
 	}
 	now := reading.Watermark.Time
+
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	found, hadExpired, err := c.orphans(ctx, t, v, now)
@@ -184,6 +186,7 @@ func (s Schemas) clearOrphans(ctx context.Context, by Caller, v store.View, c *s
 		keys = keys[:0]
 		return failed == nil
 	}
+
 	err = c.eachOrphan(ctx, t, v, func(_ int, f store.TupleVersion, _ *graph.StoredContextError) bool {
 		keys = append(keys, v.Tuple(f).Key())
 		return len(keys) < store.MaxPreconditions || flush()
@@ -218,6 +221,7 @@ func (s Schemas) deleteExpired(ctx context.Context, by Caller, v store.View, key
 func orphansError(ctx context.Context, orphans []Orphans) *Error {
 	// maxFixes and maxQuoted limit the fixes and the examples in the error's text.
 	const maxFixes, maxQuoted = 2, 3
+
 	var total int64
 	var shapes, examples, fixes []string
 	for _, o := range orphans {
@@ -232,6 +236,7 @@ func orphansError(ctx context.Context, orphans []Orphans) *Error {
 			fixes = append(fixes, o.Fix)
 		}
 	}
+
 	e := &Error{
 		Reason:   apierr.SchemaOrphansTuples,
 		Field:    "schema",
@@ -240,6 +245,7 @@ func orphansError(ctx context.Context, orphans []Orphans) *Error {
 		Fix:      strings.Join(fixes, "; also "),
 		Metadata: map[string]string{"count": fmt.Sprint(total), "shapes": truncateList(shapes)},
 	}
+
 	if PrivilegesOf(ctx).May(ScopeRead) {
 		for i, text := range examples[:min(len(examples), maxExamples)] {
 			examples[i] = shorten(text)

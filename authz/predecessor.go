@@ -43,6 +43,7 @@ func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) 
 		// The position is impossible, because its revision is older than its tenant.
 		return result
 	}
+
 	for q := range v.Predecessors() {
 		if q.Cluster == p.Cluster && q.Incarnation == p.Incarnation && q.Tenant == p.Tenant {
 			if p.Revision <= q.Revision {
@@ -51,6 +52,7 @@ func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) 
 			result = lost
 		}
 	}
+
 	system, err := data.View(store.SystemTenant, 0)
 	if err != nil || result == lost {
 		return result
@@ -87,6 +89,7 @@ func (tn *Tenant) viewAfterRestore(ctx context.Context, token string, p consiste
 	if !tn.log.Ready() || ctx.Err() != nil || (isOwn && !hasReason(rejected, apierr.TenantMismatch)) {
 		return store.View{}, rejected
 	}
+
 	// Check the age before taking the view, so that the view is at least as fresh as the age that was
 	// checked.
 	tooOld := tn.checkAge(ctx)
@@ -94,6 +97,7 @@ func (tn *Tenant) viewAfterRestore(ctx context.Context, token string, p consiste
 	if err != nil {
 		return v, tn.viewError(err)
 	}
+
 	origin := provenanceOf(tn.log.Store(), v, p)
 	switch {
 	case origin == contained:
@@ -104,10 +108,12 @@ func (tn *Tenant) viewAfterRestore(ctx context.Context, token string, p consiste
 		tn.service.foreign.latest.Add(1)
 		return tn.view(ctx, Consistency{Mode: Latest})
 	}
+
 	tn.service.foreign.rejected.Add(1)
 	if origin == unrelated {
 		return store.View{}, rejected
 	}
+
 	reason := apierr.ClusterRestored
 	if p.Cluster != digest {
 		reason = apierr.ClusterMismatch
@@ -167,6 +173,7 @@ func predecessorsOf(tokens []string) (record []byte, err error) {
 			Fix:     "omit the oldest ones",
 		}
 	}
+
 	for i, token := range tokens {
 		p, err := consistencytoken.Parse(token)
 		if err != nil || p.Tenant == 0 {

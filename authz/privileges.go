@@ -101,6 +101,7 @@ func (r *Privileges) requireIn(tenant string, need Scopes, what string) error {
 	if r.May(need) {
 		return nil
 	}
+
 	missing := strings.Join((need &^ r.Scopes).Names(), ", ")
 	fix := `use another key, or add the scope to "scopes=" in the server's keys file`
 	switch {
@@ -109,6 +110,7 @@ func (r *Privileges) requireIn(tenant string, need Scopes, what string) error {
 	case r.IsServiceAccount:
 		fix = `have an operator add the scope with "pemba iam admin scope set"`
 	}
+
 	return &Error{
 		Reason:   apierr.MissingScope,
 		Message:  fmt.Sprintf("%s requires the scope %s, which the caller does not have", what, missing),
@@ -142,6 +144,7 @@ func (r *Privileges) tenantRanges() []tenantRange {
 	if r == nil || r.Tenants == nil {
 		return []tenantRange{{isPrefix: true}}
 	}
+
 	var ranges []tenantRange
 	// Sorting puts each pattern ahead of the longer names that it matches, because '*' sorts before every
 	// character that is valid in a tenant name.

@@ -54,12 +54,14 @@ func TestPrivileges_ForeignTenantsDoNotExist(t *testing.T) {
 	if _, err := w.CreateTenant(limited, ann, "shop"); err != nil {
 		t.Fatal(err)
 	}
+
 	w.tenant("bank", docs)
 	page, err := w.ListObjects(t.Context(), "bank", ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}, Limit: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
 	cursor := page.Cursor()
+
 	check := func(c Consistency) func(context.Context, string) error {
 		return func(ctx context.Context, tenant string) error {
 			r := newCheckRequest("doc:a", "view", "user:ann")
@@ -68,6 +70,7 @@ func TestPrivileges_ForeignTenantsDoNotExist(t *testing.T) {
 			return err
 		}
 	}
+
 	for name, call := range map[string]func(ctx context.Context, tenant string) error{
 		"check any":    check(Consistency{}),
 		"check latest": check(Consistency{Mode: Latest}),
@@ -112,6 +115,7 @@ func TestPrivileges_ForeignTenantsDoNotExist(t *testing.T) {
 		if got, want := strings.ReplaceAll(text(t, foreign), DefaultTenant, "nowhere"), text(t, none); got != want {
 			t.Errorf("%s: %s, want %s", name, got, want)
 		}
+
 		if name == "delete" {
 			continue
 		}
@@ -119,12 +123,14 @@ func TestPrivileges_ForeignTenantsDoNotExist(t *testing.T) {
 			t.Errorf("%s of the caller's own tenant: %v", name, err)
 		}
 	}
+
 	if got := w.decide(newCheckRequest("doc:a", "view", "user:ann")); got != "allowed" {
 		t.Errorf("the foreign tenant has changed: %s", got)
 	}
 	if listed, more, err := w.Tenants(limited, "", 1); err != nil || len(listed) != 1 || listed[0].Name != "shop" || more {
 		t.Errorf("listed: %v, %v, %v", listed, more, err)
 	}
+
 	if err := w.DeleteTenant(limited, ann, "shop"); err != nil {
 		t.Error(err)
 	}
@@ -183,9 +189,11 @@ func TestPrivileges_ErrorsQuoteStoredTuplesOnlyToReaders(t *testing.T) {
 			permission view = viewer + parent->view
 			permission alone = viewer - parent->alone
 		}`
+
 	harness.NoError(t, errorOfSchema(w.open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: source})))
 	before := w.touch("doc:a#parent@doc:secret")
 	w.touch("doc:secret#viewer@user:bob[flagged]", "doc:secret#parent@doc:a", "doc:a#viewer@user:ann", "doc:secret#viewer@user:ann", "doc:a#editor@user:secret")
+
 	check := func(permission, subject string, values map[string]any) func(context.Context) error {
 		return func(ctx context.Context) error {
 			r := newCheckRequest("doc:a", permission, subject)
@@ -198,6 +206,7 @@ func TestPrivileges_ErrorsQuoteStoredTuplesOnlyToReaders(t *testing.T) {
 		r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", ID: "a", Relation: "editor"}, Preconditions: p}
 		return w.openFor(ctx).DeleteMatching(ctx, ann, r, func(Deletion) error { return nil })
 	}
+
 	for _, c := range []struct {
 		reason string
 		call   func(context.Context) error
@@ -357,15 +366,18 @@ func TestRateLimit(t *testing.T) {
 				t.Errorf("%s: %d requests are admitted, want %d", when, got, want)
 			}
 		}
+
 		expect("at first", admitted(), 100)
 		err := harness.ErrorAs[*Error](t, r.Admit())
 		if err.Reason != "RATE_LIMIT_EXCEEDED" || err.Code() != apierr.CodeResourceExhausted || err.RetryDelay != 10*time.Millisecond {
 			t.Errorf("got %+v", err)
 		}
+
 		<-time.After(err.RetryDelay)
 		expect("after the delay", admitted(), 1)
 		<-time.After(500 * time.Millisecond)
 		expect("after half a second", admitted(), 50)
+
 		<-time.After(time.Hour)
 		if r.Admit() != nil {
 			t.Error("an unused limit does not admit")
@@ -377,6 +389,7 @@ func TestRateLimit(t *testing.T) {
 		}
 		<-time.After(time.Hour)
 		expect("when it is paid", admitted(), 100)
+
 		begun := time.Now()
 		// Wait for the limit, as an import does for each batch.
 		for range 10 {
@@ -387,12 +400,14 @@ func TestRateLimit(t *testing.T) {
 		if took := time.Since(begun); took != 100*time.Millisecond {
 			t.Errorf("waiting for ten requests took %v", took)
 		}
+
 		ended, cancel := context.WithCancel(ctx)
 		cancel()
 		if err := r.await(ended); !errors.Is(err, context.Canceled) {
 			t.Errorf("waiting without a caller: %v", err)
 		}
 	})
+
 	if err := (*Privileges)(nil).Admit(); err != nil {
 		t.Error(err)
 	}

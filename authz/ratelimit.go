@@ -165,10 +165,12 @@ func (r *RedemptionLimits) Admit(address, provider string) error {
 			r.limits[i].Rate = NewRateLimit(maxRedemptions)
 		}
 	})
+
 	// An IPv6 host can usually choose any address in its /64 network, so limit the network.
 	if ip, err := netip.ParseAddr(address); err == nil && ip.Unmap().Is6() {
 		address = netip.PrefixFrom(ip, 64).Masked().String()
 	}
+
 	slot := maphash.String(r.seed, address+" "+provider) % uint64(len(r.limits))
 	if r.limits[slot].Admit() != nil {
 		return &Error{

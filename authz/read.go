@@ -63,6 +63,7 @@ func (tn *Tenant) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 	if r.IncludeExpired {
 		d.add("expired")
 	}
+
 	reading, err := tn.openReading(ctx, &r, d.sum())
 	if err != nil {
 		return nil, err
@@ -73,6 +74,7 @@ func (tn *Tenant) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 	if err := r.Selection.check(reading.page.view, reading.page.graph, r.Filter); err != nil {
 		return nil, err
 	}
+
 	reading.selection = r.Selection.normalized()
 	reading.includeExpired = r.IncludeExpired
 	if err := reading.requireRelations(ctx); err != nil {
@@ -90,6 +92,7 @@ func (tn *Tenant) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 	if !all {
 		d.addFilter(r.Filter)
 	}
+
 	reading, err := tn.openReading(ctx, &r, d.sum())
 	if err != nil {
 		return nil, err
@@ -102,12 +105,14 @@ func (tn *Tenant) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 	if err := reading.requireRelations(ctx); err != nil {
 		return nil, err
 	}
+
 	text, _, _ := reading.page.view.Record(store.SchemaRecord)
 	reading.Schema = string(text)
 	reading.Constraints, err = ConstraintsAt(reading.page.view)
 	if err != nil {
 		return nil, err
 	}
+
 	tn.service.trail.recordCall(ctx, audit.Export, by, reading.page.view.Tenant(), cmp.Or(r.Method, "pemba.v1.TupleService/Export"))
 	return reading, nil
 }
@@ -144,11 +149,13 @@ func (tn *Tenant) readingOf(p *page, f tuple.Filter, limit int) (*Reading, error
 // Errors have type *Error. After an error, Cursor continues after the last tuple that was yielded.
 func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error {
 	defer r.task.release()
+
 	var after *tuple.Key
 	if r.hasLast {
 		from := r.last
 		after = &from
 	}
+
 	remaining := r.limit
 	stopped := false
 	pause := func() error {
@@ -159,6 +166,7 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 	if r.isByAge {
 		scan = store.View.ScanByAge
 	}
+
 	err := scan(r.page.view, r.filter, after, pause, func(t tuple.Tuple) bool {
 		if !r.includeExpired && unixnano.HasPassed(t.ExpireTime, r.page.now) {
 			return true
@@ -168,11 +176,13 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 			stopped = true
 			return false
 		}
+
 		remaining--
 		r.last, r.hasLast = t.Key(), true
 		stopped = !yield(t)
 		return !stopped
 	})
+
 	switch {
 	case errors.Is(err, store.ErrNoPosition):
 		return internal(fmt.Errorf("cursor of a read is behind %s, which its view does not have", r.last))
@@ -183,6 +193,7 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 	case ctx.Err() != nil:
 		return contextError(context.Cause(ctx))
 	}
+
 	r.done = true
 	return nil
 }

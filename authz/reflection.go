@@ -27,6 +27,7 @@ func (s Schemas) Compare(ctx context.Context, source string, c Consistency, visi
 	if err != nil {
 		return err
 	}
+
 	comparison := &SchemaComparison{Old: &schema.Schema{}, Token: tn.log.token(v)}
 	if _, _, hasSchema := v.Record(store.SchemaRecord); hasSchema {
 		current, _, err := tn.graphOf(ctx, v)
@@ -35,12 +36,14 @@ func (s Schemas) Compare(ctx context.Context, source string, c Consistency, visi
 		}
 		comparison.Old = current.Schema()
 	}
+
 	compiled, err := tn.service.compiler.compileCandidate(ctx, source, Constraints{})
 	if err != nil {
 		return err
 	}
 	defer compiled.release()
 	comparison.New = compiled.graph.Schema()
+
 	t := &task{scheduler: tn.service.scheduler}
 	comparison.Changes, err = schema.Diff(t.pauser(ctx), comparison.Old, comparison.New)
 	t.release()

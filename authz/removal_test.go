@@ -500,6 +500,7 @@ func TestDeleteObject_OnRandomTuples(t *testing.T) {
 		if r.IntN(2) == 0 {
 			s = schemaWithBans(r)
 		}
+
 		var request WriteRequest
 		for _, tp := range random.Tuples(r, s, 10+r.IntN(100), false) {
 			if !tp.ExpireTime.IsZero() {
@@ -510,12 +511,14 @@ func TestDeleteObject_OnRandomTuples(t *testing.T) {
 		if len(request.Updates) == 0 {
 			return
 		}
+
 		someTuple := func() tuple.Tuple { return request.Updates[r.IntN(len(request.Updates))].Tuple }
 		w := root.newTenant(fmt.Sprint("t", seed), schema.Print(s))
 		harness.Must(w.open().Write(t.Context(), ann, request))
 		if r.IntN(3) == 0 {
 			w.manage(someTuple().Shape().String())
 		}
+
 		truth := harness.Must(oracle.NewWorld(s, nil))
 		for i := range 4 {
 			deleteAtOnce(t, []int{1, 2, 4, store.MaxUpdates}[r.IntN(4)])
@@ -523,12 +526,14 @@ func TestDeleteObject_OnRandomTuples(t *testing.T) {
 			if subject := someTuple().Subject; i%2 == 1 && !subject.IsWildcard() {
 				deletion.Object = subject.Object()
 			}
+
 			target := tuple.Subject{Type: deletion.Object.Type, ID: deletion.Object.ID}
 			start := w.cluster.Store().Revision()
 			outcome, _, _ := strings.Cut(w.deleteObject(deletion), " ")
 			fail := func(problem string) {
 				t.Fatalf("seed %d: %+v ends with %q: %s\n%s\n%v", seed, deletion, outcome, problem, schema.Print(s), w.storedAt(start))
 			}
+
 			isRejected := outcome == "INHERITED_BAN" || outcome == "MANAGED_RELATION"
 			switch {
 			case isRejected:
@@ -543,6 +548,7 @@ func TestDeleteObject_OnRandomTuples(t *testing.T) {
 			if w.cluster.Store().Revision() > start+1 {
 				counts["several writes"]++
 			}
+
 			query := func(subject tuple.Subject) *graph.Query {
 				return &graph.Query{Subjects: []tuple.Subject{subject}, Now: random.Time(r) + shift, Context: random.Context(r, s)}
 			}
@@ -556,6 +562,7 @@ func TestDeleteObject_OnRandomTuples(t *testing.T) {
 			if problem != "" {
 				fail("the target has " + problem)
 			}
+
 			for _, other := range append(random.Objects("user"), random.Subject(r, s).Object()) {
 				if other == deletion.Object {
 					continue
@@ -569,6 +576,7 @@ func TestDeleteObject_OnRandomTuples(t *testing.T) {
 			}
 		}
 	})
+
 	t.Log(counts)
 	for _, outcome := range []string{"complete", "kept", "INHERITED_BAN", "MANAGED_RELATION", "several writes", "accepted gain"} {
 		if want := oracletest.MinCases(3); counts[outcome] < want {

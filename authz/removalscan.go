@@ -68,6 +68,7 @@ func (r *Removal) addSchemaUses(ctx context.Context, examples []tuple.Tuple, use
 	if err := prepareDependencies(ctx, r.tenant.service.scheduler, r.ev.graph); err != nil {
 		return err
 	}
+
 	// add always returns false, so that the search visits every model.
 	add := func(g *graph.Graph, t tuple.Tuple) bool {
 		if g.HasShape(t.Key()) {
@@ -78,6 +79,7 @@ func (r *Removal) addSchemaUses(ctx context.Context, examples []tuple.Tuple, use
 		}
 		return false
 	}
+
 	search := olderModelSearch{tenant: *r.tenant, pending: examples}
 	if err := search.try(ctx, r.ev.graph, add); err != nil {
 		return err
@@ -85,6 +87,7 @@ func (r *Removal) addSchemaUses(ctx context.Context, examples []tuple.Tuple, use
 	if err := search.tryOlderModels(ctx, r.ev.view, add); err != nil {
 		return err
 	}
+
 	for shape, use := range uses {
 		// An OpenFGA store may have tuples that no model allows. They have no effect, and are deleted like
 		// grants.
@@ -135,6 +138,7 @@ func (s *removalScan) eachChunk(ctx context.Context, isWanted func(tuple.Tuple, 
 		window, size = window[:0], 0
 		return err
 	}
+
 	err := s.each(ctx, func(t tuple.Tuple, use tupleUse) error {
 		if !isWanted(t, use) {
 			return nil

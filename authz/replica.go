@@ -121,6 +121,7 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, tenant string, r R
 	if err := tn.log.checkFresh(); err != nil {
 		return nil, err
 	}
+
 	rs := &ReplicaStream{tenant: &tn, permissions: r.Permissions, needsSnapshot: r.StartToken == "", pinged: make(chan struct{}, 1)}
 	rs.history = historyOf(tn.log.Source)
 	if r.StartToken != "" {
@@ -129,12 +130,14 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, tenant string, r R
 			return nil, err
 		}
 	}
+
 	v, err := tn.log.Store().View(tn.name.stored, rs.sentRevision)
 	if err != nil {
 		return nil, tn.watchError(err)
 	}
 	tn.chargeRequest(ctx)
 	rs.incarnation = v.Incarnation()
+
 	needed, unknown, err := tn.replicaTypes(ctx, v, r.Permissions)
 	switch {
 	case err != nil:
@@ -149,6 +152,7 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, tenant string, r R
 		slices.Sort(rs.types)
 		rs.needsSnapshot = !rs.hasTypes(needed)
 	}
+
 	if !rs.needsSnapshot {
 		if err := s.replicas.subscribe(rs); err != nil {
 			return nil, err
@@ -184,12 +188,14 @@ func (tn *Tenant) replicaTypes(ctx context.Context, v store.View, permissions []
 	if len(permissions) == 0 {
 		return nil, nil, nil
 	}
+
 	ctx, step := work.BeginStep(ctx)
 	defer step.End()
 	g, _, err := tn.graphOf(ctx, v)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	needed := map[string]bool{}
 	for i, p := range permissions {
 		if err := Yield(ctx); err != nil {
@@ -204,6 +210,7 @@ func (tn *Tenant) replicaTypes(ctx context.Context, v store.View, permissions []
 			needed[typ] = true
 		}
 	}
+
 	// The result must not be nil, which would mean all types.
 	types = slices.AppendSeq([]string{}, maps.Keys(needed))
 	slices.Sort(types)
@@ -243,11 +250,13 @@ func (rs *ReplicaStream) Ping(ctx context.Context, n uint64) {
 		p.err = rs.tenant.watchError(err)
 	}
 	p.revision = node.Store().Revision()
+
 	now, err := rs.tenant.log.readClock(ctx)
 	p.time = now.Time()
 	if err != nil {
 		p.err = err
 	}
+
 	rs.ping.Store(p)
 	select {
 	case rs.pinged <- struct{}{}:
@@ -266,10 +275,12 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 		if rs.needsSnapshot || rs.snapshot != nil {
 			return rs.nextOfSnapshot(ctx)
 		}
+
 		ping := rs.ping.Load()
 		if ping != nil && ping.err != nil {
 			return ReplicaPart{}, ping.err
 		}
+
 		changes, changed, err := rs.nextChanges(ctx)
 		// Check for a restore after reading the changes and the ping, so that nothing from after a restore is
 		// sent.
@@ -279,12 +290,14 @@ func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 		if err != nil {
 			return ReplicaPart{}, err
 		}
+
 		// If a member has been removed, the replica may need a new snapshot. Check this after the read too,
 		// so that no changes from after the removal are sent first.
 		if rs.sentRevision < lastMemberRemoval(rs.tenant.log.Store()) {
 			rs.needsSnapshot = true
 			continue
 		}
+
 		if changes != nil {
 			rs.needsSnapshot, err = rs.needsMoreTypes(ctx, changes)
 			if err != nil {

@@ -130,6 +130,7 @@ func (c *ReplicaChanges) Encoded(encode func() any) any {
 func (reg *replicas) subscribe(stream *ReplicaStream) error {
 	reg.mu.Lock()
 	defer reg.mu.Unlock()
+
 	reg.leave(stream)
 	key := feedKey{
 		log:         stream.tenant.log.Source,
@@ -138,6 +139,7 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 		incarnation: stream.incarnation,
 		types:       typesKey(stream.types),
 	}
+
 	f := reg.feeds[key]
 	if f == nil {
 		owner := work.Tenant(stream.tenant.name.stored)
@@ -147,6 +149,7 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 			e.Fix = "each set of object types needs a feed, so let more replicas ask for the same permissions, or add nodes"
 			return e
 		}
+
 		// The feed runs until its last replica leaves, and its work belongs to the tenant.
 		task := new(work.Task)
 		task.Init(stream.tenant.service.scheduler, work.TaskConfig{Owner: owner})
@@ -159,6 +162,7 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 			until:  stream.tenant.log.Store().Revision(),
 		}
 		reg.feeds[key] = f
+
 		go func() {
 			err := f.run(ctx)
 			reg.feeding.Release(owner, 1)
@@ -170,6 +174,7 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 			f.publish(nil, err)
 		}()
 	}
+
 	f.replicas++
 	stream.feed = f
 	return nil
@@ -202,6 +207,7 @@ func (f *replicaFeed) run(ctx context.Context) error {
 	read := published
 	var unpublishedSince time.Time
 	countedAt := time.Now()
+
 	for {
 		// Wait for a new revision, or until a heartbeat or an announcement is due.
 		deadline := time.Now().Add(heartbeatInterval)
@@ -239,6 +245,7 @@ func (f *replicaFeed) run(ctx context.Context) error {
 					countedAt = now
 				}
 			}
+
 			changes.after = published
 			published = read
 			unpublishedSince = time.Time{}
@@ -247,6 +254,7 @@ func (f *replicaFeed) run(ctx context.Context) error {
 			// Nothing has happened. Wake the replicas, so that they check whether the node is fresh.
 			f.publish(nil, nil)
 		}
+
 		if err := Sleep(ctx, time.Until(now.Add(minMessageInterval))); err != nil {
 			return err
 		}
@@ -330,6 +338,7 @@ func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*R
 	if err != nil {
 		return nil, f.tenant.watchError(err)
 	}
+
 	changes := &ReplicaChanges{after: after}
 	for _, r := range revisions {
 		if changes.size >= maxMessageBytes {
@@ -345,6 +354,7 @@ func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*R
 			changes.size += len(entry)
 		}
 	}
+
 	terms, err := data.TermEntries(after, next)
 	if err != nil {
 		return nil, f.tenant.watchError(err)
@@ -354,6 +364,7 @@ func (f *replicaFeed) changesBetween(data *store.Store, after, until uint64) (*R
 		changes.size += len(entry)
 	}
 	slices.SortFunc(changes.Revisions, func(a, b ReplicaRevision) int { return cmp.Compare(a.Revision, b.Revision) })
+
 	history, _ := f.key.history.follow(f.tenant.log.Source)
 	changes.Token = history.position(f.key.incarnation, next).String()
 	changes.until = next
@@ -379,6 +390,7 @@ func (f *replicaFeed) entry(data *store.Store, r store.Revision) ([]byte, error)
 			e.Commands = append(e.Commands, store.Command{Kind: store.KindWrite, Tenant: f.key.tenant})
 			last = &e.Commands[len(e.Commands)-1]
 		}
+
 		op := store.OpTouch
 		if change.Deleted {
 			op = store.OpDelete
@@ -386,6 +398,7 @@ func (f *replicaFeed) entry(data *store.Store, r store.Revision) ([]byte, error)
 		}
 		last.Updates = append(last.Updates, store.Update{Op: op, Tuple: change.Tuple})
 	}
+
 	if r.Schema {
 		v, err := data.View(f.key.tenant, r.Revision)
 		if err != nil {
@@ -398,6 +411,7 @@ func (f *replicaFeed) entry(data *store.Store, r store.Revision) ([]byte, error)
 		e.Commands[0].Records = []store.RecordUpdate{{Key: store.SchemaRecord, Value: text, Delete: !exists}, singleRecord(v.SingleRelations())}
 	}
 	e.Commands[0].Records = append(e.Commands[0].Records, r.Records...)
+
 	if len(last.Updates)+len(last.Records) == 0 {
 		return nil, nil
 	}

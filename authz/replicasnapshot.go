@@ -130,6 +130,7 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 		if v.Incarnation() != rs.incarnation {
 			return unknownTenant(rs.tenant.name.shown)
 		}
+
 		types, _, err := rs.tenant.replicaTypes(ctx, v, rs.permissions)
 		if err != nil {
 			return err
@@ -139,6 +140,7 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 		if err != nil {
 			return rs.tenant.watchError(err)
 		}
+
 		if found != nil {
 			rs.snapshot, rs.types = found, types
 			rs.part = 0
@@ -157,11 +159,13 @@ func (rs *ReplicaStream) capture(types []string, schemaRevision uint64) (*replic
 	if err != nil {
 		return nil, err
 	}
+
 	capture, err := data.CaptureReplica(rs.tenant.name.stored, rs.incarnation, types)
 	if err != nil {
 		return nil, err
 	}
 	capture.Pause = new(throttle.Throttle).Pause
+
 	v, err := data.View(rs.tenant.name.stored, capture.Revision())
 	if err != nil {
 		return nil, err
@@ -169,6 +173,7 @@ func (rs *ReplicaStream) capture(types []string, schemaRevision uint64) (*replic
 	if _, schema, _ := v.Record(store.SchemaRecord); schema != schemaRevision {
 		return nil, nil
 	}
+
 	s := startSnapshot(capture)
 	s.revision, s.tuples, s.isCounted = capture.Revision(), tuples, countedRevision == capture.Revision()
 	return s, nil
@@ -237,10 +242,12 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 			return ReplicaPart{}, err
 		}
 	}
+
 	data, isLast, err := rs.snapshot.read(ctx)
 	if err != nil || data == nil {
 		return ReplicaPart{}, err
 	}
+
 	part := ReplicaPart{Snapshot: data}
 	if rs.part == 0 {
 		part.First = true
@@ -248,6 +255,7 @@ func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error
 		part.Tuples = rs.snapshot.tuples
 	}
 	rs.part++
+
 	if isLast {
 		rs.sentRevision = rs.snapshot.revision
 		part.Token = rs.token()

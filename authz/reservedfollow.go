@@ -36,6 +36,7 @@ func (rt *ReservedTenant) Follow(ctx context.Context) {
 	defer rt.compiled.Store(nil)
 	pause := time.NewTimer(0)
 	defer pause.Stop()
+
 	for {
 		// Compile the newest schema. If it is still the newest afterward, record the current moment.
 		now := time.Now()
@@ -64,6 +65,7 @@ func (rt *ReservedTenant) Follow(ctx context.Context) {
 			return
 		}
 		pause.Reset(minFollowInterval)
+
 		waitCtx, cancel := context.WithTimeout(ctx, maxFollowInterval)
 		err := rt.tenant.log.Wait(waitCtx, upTo+1)
 		cancel()

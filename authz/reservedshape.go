@@ -94,6 +94,7 @@ func (v *ReservedView) AnyOnPath(o Object, parent *Shape, maxLength int, wanted 
 	if slices.Max(shapes) == 0 {
 		return false
 	}
+
 	parentShape := v.resolve(parent).shape
 	object := o.id
 	for n := 0; object != 0 && n < maxLength; n++ {
@@ -124,6 +125,7 @@ func (v *ReservedView) ObjectsOf(r *Shape, subjectID string, ids []string) (obje
 	if resolved.shape == 0 || subject == 0 {
 		return nil, true
 	}
+
 	n := 0
 	for it := v.view.Reverse(subject, resolved.shape); it.Next(); {
 		f := it.Version()
@@ -150,11 +152,13 @@ func (v *ReservedView) Reaches(id string, first, second *Shape, subjectID string
 	if from.shape == 0 || object == 0 {
 		return false
 	}
+
 	to := v.resolve(second)
 	subject := v.view.FindObject(to.subjectType, subjectID)
 	if to.shape == 0 || subject == 0 {
 		return false
 	}
+
 	for it := v.view.Forward(object, from.shape); it.Next(); {
 		step := it.Version()
 		last, found := v.view.Find(step.Subject, to.shape, subject)
@@ -186,6 +190,7 @@ func (v *ReservedView) TuplesOf(o tuple.Object, wanted func(relation string) boo
 		if object == 0 {
 			return
 		}
+
 		var rows store.TupleSets
 		// Visit the object's tuple sets of all shapes.
 		for rows.Open(&v.view, object); rows.Next(nil, nil, 0, ^store.ShapeMask(0)); {

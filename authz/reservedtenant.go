@@ -112,12 +112,14 @@ func (rt *ReservedTenant) View(ctx context.Context, c Consistency) (ReservedView
 	if g := rt.compiledGraph(v); g != nil {
 		return rt.viewOf(ctx, v, g)
 	}
+
 	if c.Mode == Any {
 		// If the newest schema is still being compiled, a slightly older view avoids the wait.
 		if before, ok := rt.viewBefore(v); ok {
 			v = before
 		}
 	}
+
 	var g *graph.Graph
 	if _, _, ok := v.Record(store.SchemaRecord); ok {
 		g, _, err = rt.tenant.graphOf(ctx, v)
@@ -329,6 +331,7 @@ func (rt *ReservedTenant) Commit(ctx context.Context, by Caller, w ReservedWrite
 	if err != nil {
 		return "", proposeError(err)
 	}
+
 	switch out.Code {
 	case store.OK:
 		return rt.tenant.log.tokenAt(c.Incarnation, out.Revision), nil
@@ -337,6 +340,7 @@ func (rt *ReservedTenant) Commit(ctx context.Context, by Caller, w ReservedWrite
 		if err := rt.tenant.log.Wait(ctx, out.Revision); err != nil {
 			return "", nodeError(err)
 		}
+
 		e := outcomeError(out, &c)
 		conflict := &Error{
 			Reason:  apierr.VersionConflict,
@@ -380,6 +384,7 @@ func (rt *ReservedTenant) commandOf(ctx context.Context, by Caller, w *ReservedW
 		IsPrepaid:    w.IsPrepaid,
 		IsExempt:     w.IsMaintenance,
 	}
+
 	source, rev, hasSchema := v.view.Record(store.SchemaRecord)
 	c.SchemaRevision = rev
 	if !hasSchema {
@@ -392,6 +397,7 @@ func (rt *ReservedTenant) commandOf(ctx context.Context, by Caller, w *ReservedW
 	} else if err := checkEach(ctx, rt.tenant.service.scheduler, v.graph, w.Updates, checkReservedUpdate); err != nil {
 		return c, implicit, err
 	}
+
 	if w.WriteSchema {
 		version := store.RecordUpdate{Key: store.SchemaRecord, Value: nextVersion(source)}
 		c.Records = append(slices.Clip(c.Records), version)

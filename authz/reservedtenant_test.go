@@ -92,6 +92,7 @@ func TestReserved_CommitsOnlyIfRequirementsHold(t *testing.T) {
 		Records: []RecordUpdate{{Key: "x", Value: []byte("1")}},
 	})
 	now := reservedView(t, l)
+
 	row := func(text string) Requirement { return Requirement{Kind: RelationUnmodified, Key: keyOf(t, text)} }
 	for i, c := range []struct {
 		at      *ReservedView
@@ -125,12 +126,14 @@ func TestReserved_CommitsOnlyIfRequirementsHold(t *testing.T) {
 			Records: []RecordUpdate{{Key: mark, Value: []byte("1")}},
 			Require: []Requirement{{Kind: RecordIs, Record: "never"}, c.require},
 		})
+
 		switch {
 		case c.holds && err != nil:
 			t.Errorf("%d: %+v: %v", i, c.require, err)
 		case !c.holds && (err == nil || reasonOf(t, err) != "VERSION_CONFLICT/concurrent_update" || indexOf(err) != "1"):
 			t.Errorf("%d: %+v: got %v, index %q", i, c.require, err, indexOf(err))
 		}
+
 		after := reservedView(t, l)
 		_, recorded := after.Record(mark)
 		if written := after.Has(keyOf(t, "thing:"+mark+"#r.viewer@user:ann")); written != c.holds || recorded != c.holds {

@@ -132,6 +132,7 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 	if _, exists := tn.log.Store().Tenant(tn.name.stored); exists {
 		return outcomeError(store.Outcome{Code: store.CodeTenantExists}, &store.Command{Tenant: tn.name.stored})
 	}
+
 	closed := tn.restoring()
 	_, err = closed.log.propose(ctx, store.Command{
 		Kind:    store.KindCreateTenant,
@@ -143,6 +144,7 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 	if err != nil && !hasReason(err, apierr.TenantAlreadyExists) {
 		return err
 	}
+
 	_, err = closed.log.propose(ctx, store.Command{
 		Kind:    store.KindWrite,
 		Tenant:  closed.name.stored,
@@ -180,17 +182,20 @@ func restoredSyncRecords(syncs []Sync, now int64) ([]store.RecordUpdate, error) 
 		if err := validateSync(entry); err != nil {
 			return nil, err.underField(field)
 		}
+
 		entry.Shapes = sortedSet(entry.Shapes)
 		entry.release(entry.ReleasedShapes)
 		if err := table.manage(entry.Name, entry); err != nil {
 			return nil, err
 		}
+
 		if len(entry.Shapes) > 0 {
 			fault := fmt.Sprintf(`the tenant was restored; run "pemba sync bind %s", or "pemba sync remove %[1]s" if the tenant is only a copy`, entry.Name)
 			report := syncReport{CompleteAt: now - int64(entry.Health.Age), ReportedAt: now, Faults: []string{fault}}
 			records = append(records, report.update(entry.Name))
 		}
 	}
+
 	value, err := json.Marshal(table)
 	if err != nil {
 		return nil, internal(err)
@@ -237,6 +242,7 @@ func (tn *Tenant) verifyAndOpen(ctx context.Context, by Caller, r RestoreEnd) (t
 	if err != nil {
 		return "", err
 	}
+
 	var tuples int64
 	for _, n := range v.Shapes() {
 		tuples += n
@@ -254,6 +260,7 @@ func (tn *Tenant) verifyAndOpen(ctx context.Context, by Caller, r RestoreEnd) (t
 	if err := closed.requireNoCycles(ctx, v); err != nil {
 		return "", err
 	}
+
 	out, err := tn.log.propose(ctx, store.Command{
 		Kind:        store.KindOpenTenant,
 		Tenant:      tn.name.stored,

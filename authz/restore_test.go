@@ -67,6 +67,7 @@ func (w *world) queries(tenant string) map[string]string {
 	check := newCheckRequest("doc:a", "view", "user:ben")
 	tn, openErr := w.Tenant(ctx, tenant)
 	all := tuple.Filter{Type: "doc"}
+
 	calls := map[string]func() error{
 		"check": func() error { _, err := w.Check(ctx, tenant, check); return err },
 		"list objects": func() error {
@@ -90,6 +91,7 @@ func (w *world) queries(tenant string) map[string]string {
 		"import":      func() error { _, err := w.Import(ctx, ann, tenant, ImportRequest{}); return err },
 		"create":      func() error { _, err := w.CreateTenant(ctx, ann, tenant); return err },
 	}
+
 	ofTenant := map[string]func() error{
 		"explain": func() error { _, err := tn.Explain(ctx, ExplainRequest{CheckRequest: check}); return err },
 		"expand": func() error {
@@ -119,6 +121,7 @@ func (w *world) queries(tenant string) map[string]string {
 		ofTenant = map[string]func() error{"open": func() error { return openErr }}
 	}
 	maps.Copy(calls, ofTenant)
+
 	reasons := map[string]string{}
 	for name, call := range calls {
 		if err := call(); err == nil {
@@ -150,6 +153,7 @@ func TestRestore_ServesNothingUntilComplete(t *testing.T) {
 			t.Errorf("another tenant's caller sees %v", got)
 		}
 	}
+
 	for n := range len(restored) {
 		w.beginRestore("s1")
 		w.loadRestored(n)
@@ -158,6 +162,7 @@ func TestRestore_ServesNothingUntilComplete(t *testing.T) {
 			t.Errorf("finish with %d tuples: %s", n, reason)
 		}
 	}
+
 	w.loadRestored(len(restored))
 	closed()
 	token, reason := w.finishRestore("s1", len(restored))
@@ -167,10 +172,12 @@ func TestRestore_ServesNothingUntilComplete(t *testing.T) {
 	if again, reason := w.finishRestore("s1", len(restored)); again != token || reason != "" {
 		t.Errorf("finish again: %s %s", again, reason)
 	}
+
 	page, err := w.Audit(t.Context(), audit.Query{Tenant: "old"})
 	if err != nil || len(page.Records) != 1 || page.Records[0].Kind != audit.CreateTenant || page.Records[0].Caller != ann.Name {
 		t.Errorf("the audit trail of the new tenant: %+v, %v", page, err)
 	}
+
 	r := newCheckRequest("doc:a", "view", "user:ben")
 	r.Consistency = Consistency{Exactly, token}
 	if got := w.in("old").decide(r); got != "denied" {
@@ -180,6 +187,7 @@ func TestRestore_ServesNothingUntilComplete(t *testing.T) {
 	if w.in("old").decide(r) != "allowed" {
 		t.Error("nobody else may view")
 	}
+
 	v, err := w.cluster.Store().View("old", 0)
 	if err != nil {
 		t.Fatal(err)
@@ -191,6 +199,7 @@ func TestRestore_ServesNothingUntilComplete(t *testing.T) {
 	if diff := cmp.Diff(restored, got); diff != "" {
 		t.Error(diff)
 	}
+
 	if history, err := w.in("old").open().Schemas().History(t.Context(), Consistency{}); err != nil || len(history.Versions) != 1 {
 		t.Errorf("got the schema history %+v and the error %v, want one version", history, err)
 	}

@@ -50,12 +50,14 @@ func (l *openLog) replicateOrPreview(ctx context.Context, c store.Command) (stor
 		if (!isFull && !errors.Is(err, commitlog.ErrDiskFull)) || c.Kind != store.KindWrite || (c.RequestID == "" && !c.OnlyRevokes()) {
 			return out, l.adviseOnDeletion(c, err)
 		}
+
 		if err := l.readIndex(ctx); err != nil {
 			return store.Outcome{}, err
 		}
 		if earlier, ok := l.earlierOutcome(&c); ok {
 			return earlier, nil
 		}
+
 		switch effect, known := l.effectOf(c); {
 		case effect == admission.Nothing:
 			return known, nil
@@ -175,6 +177,7 @@ func (l *openLog) retry(ctx context.Context, c store.Command, unknown error) (st
 	if l.service.opts.Retries != nil {
 		defer context.AfterFunc(l.service.opts.Retries, cancel)()
 	}
+
 	for Sleep(ctx, retryDelay) == nil {
 		if out, ok := l.earlierOutcome(&c); ok {
 			return out, nil
@@ -189,6 +192,7 @@ func (l *openLog) retry(ctx context.Context, c store.Command, unknown error) (st
 			break
 		}
 	}
+
 	return store.Outcome{}, &Error{
 		Reason:  apierr.UnknownOutcome,
 		Message: "the outcome of the write is unknown",

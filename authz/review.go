@@ -90,6 +90,7 @@ func (s Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) 
 	}
 	ev.task = &task{scheduler: tn.service.scheduler}
 	defer ev.task.release()
+
 	q, err := ev.reviewQuery(&r)
 	if err != nil {
 		return err
@@ -99,12 +100,14 @@ func (s Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) 
 			return err
 		}
 	}
+
 	lease := ev.task.Lease(ctx)
 	defer lease.Release()
 	out, err := ev.review(ctx, tn, r, q, lease)
 	if err != nil {
 		return err
 	}
+
 	if q.Scope != review.OfMany {
 		out.Unknown = ev.findUnknown(ctx, r.Target)
 	}
@@ -139,6 +142,7 @@ func (ev *Evaluator) reviewQuery(r *ReviewRequest) (review.Query, error) {
 			q.Scope = review.OfMany
 		}
 	}
+
 	if r.BySubject && q.Scope != review.OfObject {
 		return q, &Error{
 			Reason:  apierr.InvalidField,
@@ -148,10 +152,12 @@ func (ev *Evaluator) reviewQuery(r *ReviewRequest) (review.Query, error) {
 			Fix:     "name an object whose type has relations, or omit by_subject",
 		}
 	}
+
 	if err := ev.validateRemovable(r); err != nil {
 		return q, err
 	}
 	q.Removable = slices.Compact(slices.Sorted(slices.Values(r.Removable)))
+
 	q.Permissions = reviewedPermissions(ev.graph, objectType, r.Permission)
 	if r.Permission != "" && len(q.Permissions) == 0 {
 		return q, &Error{
@@ -197,6 +203,7 @@ func (ev *Evaluator) validateTarget(field string, target tuple.Subject) error {
 	if err := target.Validate(field); err != nil {
 		return tupleError(err)
 	}
+
 	switch definition := ev.Schema().Definition(target.Type); {
 	case definition == nil:
 		return &Error{
@@ -245,6 +252,7 @@ func reviewedPermissions(g *graph.Graph, typ, name string) []review.Permission {
 		case d.Relation(name) != nil:
 			names = []string{name}
 		}
+
 		for _, name := range names {
 			out = append(out, review.Permission{Type: d.Name, Name: name})
 		}
@@ -266,12 +274,14 @@ func objectReviewNames(g *graph.Graph, d *schema.Definition) []string {
 	if len(names) == len(d.Relations) {
 		return names
 	}
+
 	rewrites := make(map[string]schema.Expr, len(d.Relations))
 	for _, r := range d.Relations {
 		if r.Rewrite != nil {
 			rewrites[r.Name] = r.Rewrite
 		}
 	}
+
 	public := usesOf(names, rewrites)
 	isCovered, isSubtracted := map[string]bool{}, map[string]bool{}
 	for use := range public {
@@ -282,6 +292,7 @@ func objectReviewNames(g *graph.Graph, d *schema.Definition) []string {
 			delete(rewrites, use.name)
 		}
 	}
+
 	// The rewrites map now holds only permissions that no action grants access through. If one of them uses a
 	// relation in a way that no action does, the relation is not covered.
 	for use := range usesOf(slices.Collect(maps.Keys(rewrites)), rewrites) {
@@ -289,6 +300,7 @@ func objectReviewNames(g *graph.Graph, d *schema.Definition) []string {
 			isCovered[use.name] = false
 		}
 	}
+
 	for _, r := range d.Relations {
 		isBan := isSubtracted[r.Name] && g.Dependencies().Polarity(d.Name, r.Name) == schema.Denies
 		if !r.IsPermission() && !isCovered[r.Name] && !isBan {
@@ -320,6 +332,7 @@ func usesOf(permissions []string, rewrites map[string]schema.Expr) map[relationU
 	for _, name := range permissions {
 		queue = append(queue, operand{expr: &schema.Ref{Name: name}})
 	}
+
 	uses := map[relationUse]bool{}
 	for ; len(queue) > 0; queue = queue[1:] {
 		isSubtracted, isIntersected := queue[0].isSubtracted, queue[0].isIntersected
@@ -355,6 +368,7 @@ func checkedNames(s *schema.Schema, d, lowered *schema.Definition) []string {
 	if len(names) == len(d.Relations) {
 		return names
 	}
+
 	isUsed := map[string]bool{}
 	var visit func(e schema.Expr)
 	visit = func(e schema.Expr) {
@@ -371,6 +385,7 @@ func checkedNames(s *schema.Schema, d, lowered *schema.Definition) []string {
 	for _, r := range lowered.Relations {
 		visit(r.Rewrite)
 	}
+
 	for _, r := range d.Relations {
 		if !r.IsPermission() && !isUsed[r.Name] {
 			names = append(names, r.Name)
@@ -392,6 +407,7 @@ func (ev *Evaluator) review(ctx context.Context, tn *Tenant, r ReviewRequest, q 
 	if q.BySubject {
 		q.MaxRows = min(cmp.Or(r.Limit, defaultReviewSubjects), maxReviewSubjects)
 	}
+
 	result, err := review.Run(ctx, ev.graph, ev.view, ev.limited(ctx, q, maxReviewTime), lease)
 	if err != nil {
 		return nil, queryErrorFor(ctx, err)
@@ -415,6 +431,7 @@ func (r *Review) FindAuthors(ctx context.Context) error {
 		r.AuthorsMessage = "omitted, because they require the audit scope"
 		return nil
 	}
+
 	ev := r.evaluator
 	records, since, err := r.tenant.log.findOrigins(ctx, ev.view, ev.task, r.Tuples)
 	if hasReason(err, apierr.FeatureNotEnabled) || hasDetail(err, apierr.NodeNotReady, apierr.CaseAuditTrailIncomplete) {
@@ -424,6 +441,7 @@ func (r *Review) FindAuthors(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.AuthorsMessage = "from the audit trail"
 	for i, record := range records {
 		switch {

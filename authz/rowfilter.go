@@ -55,12 +55,14 @@ func (tn *Tenant) RowFilter(ctx context.Context, r RowFilterRequest) (_ *RowFilt
 	if err := r.checkLimits(); err != nil {
 		return nil, err
 	}
+
 	var ev Evaluator
 	entry := r.entry()
 	defer func() { ev.recordList(ctx, &entry, err) }()
 	if err := ev.open(ctx, tn, ModelSelector{}, r.Consistency); err != nil {
 		return nil, err
 	}
+
 	// There is no need to check the filter's columns separately. A partial replica has either all tuples of a
 	// type or none, so checking the permission covers them.
 	if err := ev.gaps.requireUnaffected(ev.graph, r.Type, r.Permission); err != nil {
@@ -69,6 +71,7 @@ func (tn *Tenant) RowFilter(ctx context.Context, r RowFilterRequest) (_ *RowFilt
 	if err := r.ContextualRelations.verify(ev.graph, ev.view, r.Subject); err != nil {
 		return nil, err
 	}
+
 	t := task{scheduler: tn.service.scheduler}
 	defer t.release()
 	q := graph.ObjectsQuery{
@@ -82,6 +85,7 @@ func (tn *Tenant) RowFilter(ctx context.Context, r RowFilterRequest) (_ *RowFilt
 		Scheduler:  &t,
 	}
 	options := graph.FilterOptions{Columns: r.Columns, Single: ev.view.SingleRelations(), Within: r.Within, Limit: r.MaxValues}
+
 	filter, cost, err := ev.graph.RowFilter(ctx, ev.view, &q, options)
 	entry.Reads = cost.Reads
 	if err != nil {
@@ -134,6 +138,7 @@ func (r *RowFilterRequest) filterError(ctx context.Context, err error) *Error {
 	if !ok {
 		return listError(ctx, err)
 	}
+
 	var fixes []string
 	if len(tooLarge.WithinColumns) > 0 {
 		fixes = append(fixes, `use "within" to restrict it to fewer values of `+strings.Join(tooLarge.WithinColumns, " or "))
@@ -144,6 +149,7 @@ func (r *RowFilterRequest) filterError(ctx context.Context, err error) *Error {
 	if r.MaxValues < maxFilterValues {
 		fixes = append(fixes, "raise max_values")
 	}
+
 	fix := "check your query's rows in batches instead"
 	if len(fixes) > 0 {
 		fix = strings.Join(fixes, ", ") + ", or " + fix

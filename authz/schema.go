@@ -42,6 +42,7 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 	if _, err := tn.latestView(); err == nil {
 		tn.chargeRequest(ctx)
 	}
+
 	next := &nextSchema{compiler: &tn.service.compiler, source: r.Source}
 	defer next.release()
 	// Compile first, so that errors in the schema are reported regardless of the state of the tenant and the
@@ -61,6 +62,7 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 				return current.Token, warnings, nil
 			}
 		}
+
 		seen := tn.log.Store().Revision()
 		c, err := s.command(ctx, by, &r, next)
 		if errors.Is(err, errDeletedExpired) {
@@ -77,6 +79,7 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 			}
 			return "", nil, err
 		}
+
 		out, err := tn.log.replicate(ctx, c)
 		if err != nil {
 			e := proposeError(err)
@@ -85,6 +88,7 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 			}
 			return "", nil, e
 		}
+
 		isOutdated := out.Code == store.CodeSchemaChanged || out.Code == store.CodePrecondition || out.Code == store.CodeTenantIncarnation
 		switch {
 		case out.Code == store.OK:
@@ -101,11 +105,13 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 		case !isRace(out, &c) && !isOutdated:
 			return "", nil, outcomeError(out, &c)
 		}
+
 		if err := tn.log.Wait(ctx, out.Revision); err != nil {
 			return "", nil, nodeError(err)
 		}
 		raced = isRace(out, &c)
 	}
+
 	e := schemaBusy()
 	if raced {
 		e.Message = "tuples that the new schema affects keep being written"
@@ -176,6 +182,7 @@ var errDeletedExpired = errors.New("expired tuples were deleted")
 func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, next *nextSchema) (store.Command, error) {
 	tn := s.tenant
 	c := store.Command{Kind: store.KindWrite, Tenant: tn.name.stored, Actor: by.Name, Address: by.Address, Reason: by.Reason}
+
 	// Wait for the token before taking the view, so that the view is not older than the precondition.
 	var since uint64
 	if r.IfUnchangedSince != "" {
@@ -185,6 +192,7 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 			return c, err
 		}
 	}
+
 	v, err := tn.latestView()
 	if err != nil {
 		return c, err
@@ -192,6 +200,7 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	if r.IfUnchangedSince == "" {
 		since = v.Revision()
 	}
+
 	if rejection := rejectForOpenFGAStore(v, r.Source, r.Constraints); rejection != nil {
 		return c, rejection
 	}
@@ -202,12 +211,14 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	if err != nil {
 		return c, err
 	}
+
 	c.Records, err = s.records(ctx, v, by, r.Source, constraints)
 	if err != nil {
 		return c, err
 	}
 	c.CompiledSize = next.compiled.graph.Size()
 	c.Incarnation = v.Incarnation()
+
 	_, _, written := v.Record(store.SchemaRecord)
 	// Always add a precondition when writing a tenant's first schema, so that concurrent writers do not
 	// overwrite each other.
@@ -217,6 +228,7 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	if !written {
 		return c, nil
 	}
+
 	old, rev, err := tn.graphOf(ctx, v)
 	if err != nil {
 		return c, err
@@ -227,10 +239,12 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 		// orphans, whose error would hide that failure.
 		return c, nil
 	}
+
 	if err := tn.requireSyncsFit(ctx, v, old, next.compiled.graph); err != nil {
 		return c, err
 	}
 	c.SyncsCheckedAt = v.Revision()
+
 	change, err := s.changeOf(ctx, old, next.compiled.graph, r.AllowUnusedValues)
 	if err != nil {
 		return c, err
@@ -243,6 +257,7 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	if err != nil {
 		return c, err
 	}
+
 	single, err := tn.requireSingle(ctx, v, constraints)
 	c.Preconditions = append(c.Preconditions, single...)
 	return c, err

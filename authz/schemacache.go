@@ -126,6 +126,7 @@ func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (
 	// The compilation may outlive the request. It uses a copy of *tn, so that tn does not escape to the heap
 	// on every check.
 	tenant := *tn
+
 	var key textKey
 	origin := schemaOrigin{tenant: tenantIDOf(v)}
 	reserved := tn.service.reservedTenant(v.Tenant())
@@ -135,6 +136,7 @@ func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (
 	} else {
 		key.digest = sha256.Sum256(source)
 	}
+
 	isCurrent := tn.isCurrentSchema(source)
 	if !isCurrent {
 		// Compiling an older schema is expensive work. Acquire a slot briefly, which fails if the request is
@@ -145,6 +147,7 @@ func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (
 		}
 		t.release()
 	}
+
 	defer work.Suspend(ctx).Resume(ctx)
 	g, err := tn.service.compiler.cache.get(ctx, origin, source, key, func(isAwaited func() bool) (*graph.Graph, int, error) {
 		// The compilation serves all requests of the tenant, so it has its own task and no deadline.
@@ -153,6 +156,7 @@ func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (
 		t.Init(tenant.service.scheduler, work.TaskConfig{Owner: work.Tenant(v.Tenant()), IsUrgent: isCurrent})
 		t.Begin(ctx)
 		defer t.End()
+
 		pause := func() error {
 			// Abort if no request is waiting anymore, except for the current schema. If its compilation were
 			// aborted too, queries with short deadlines could never succeed.
@@ -164,12 +168,14 @@ func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (
 			}
 			return nil
 		}
+
 		if reserved != nil {
 			return reserved.compile(v, pause)
 		}
 		g, err := tenant.service.compiler.stored(ctx, v, source, pause)
 		return g, len(source), err
 	})
+
 	switch {
 	case err == nil:
 		return g, nil
@@ -295,7 +301,9 @@ func (g *schemaCache) compile(origin schemaOrigin, source []byte, t *schemaText,
 		delete(g.texts, t.key)
 		return
 	}
+
 	t.graph, t.textBytes = compiled, int64(size)
+
 	// Use a weak pointer, because the graph may outlive the cache (see lastGenerated) and must not keep it
 	// alive.
 	cache := weak.Make(g)
@@ -304,6 +312,7 @@ func (g *schemaCache) compile(origin schemaOrigin, source []byte, t *schemaText,
 			g.resize(t)
 		}
 	})
+
 	g.resize(t)
 	g.add(origin, source, t)
 }
@@ -315,17 +324,20 @@ func (g *schemaCache) add(origin schemaOrigin, source []byte, t *schemaText) *gr
 	if found := g.lookup(source); found != nil {
 		return found.text.graph
 	}
+
 	c := &tenantSchema{source: source, text: t, origin: origin}
 	g.inUse.Store(recordID(source), c)
 	c.element = g.order.PushBack(c)
 	g.remember(c)
 	g.size += c.size()
+
 	t.tenants++
 	if t.tenants == 1 {
 		// The text may have been evicted since it was compiled.
 		g.texts[t.key] = t
 		g.size += t.size
 	}
+
 	g.trim(c)
 	return c.text.graph
 }

@@ -101,12 +101,14 @@ func TestSchemaCache_TenantsShareNoCachedResults(t *testing.T) {
 	}
 	defer eager.Close()
 	w.Service = New(w.cluster, eager, Options{})
+
 	write := func(tenant string, op Op, texts ...string) {
 		t.Helper()
 		if _, err := w.in(tenant).open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, op, texts...)}); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	for i := range tenants {
 		var names []string
 		for g := range groups {
@@ -115,6 +117,7 @@ func TestSchemaCache_TenantsShareNoCachedResults(t *testing.T) {
 		for u := range users { // reverse order in every second tenant
 			names = append(names, fmt.Sprintf("group:g0#member@user:u%d", (u+i/2)%users))
 		}
+
 		w.tenant(fmt.Sprint("t", i), docs)
 		w.tenant(fmt.Sprint("twin", i), docs+strings.Repeat("\n", i+1))
 		for _, name := range []string{fmt.Sprint("t", i), fmt.Sprint("twin", i)} {
@@ -122,6 +125,7 @@ func TestSchemaCache_TenantsShareNoCachedResults(t *testing.T) {
 			write(name, Delete, names...)
 		}
 	}
+
 	const seed = 1
 	rng := rand.New(rand.NewPCG(seed, 0))
 	decide := func(tenant string, user int) Decision {
@@ -132,6 +136,7 @@ func TestSchemaCache_TenantsShareNoCachedResults(t *testing.T) {
 		if user == 0 {
 			q.Subjects = append(q.Subjects, tuple.Subject{Type: "user", ID: "u1"})
 		}
+
 		p, err := w.in(tenant).open().Evaluator(t.Context(), ModelSelector{}, Consistency{})
 		if err != nil {
 			t.Fatal(err)
@@ -142,6 +147,7 @@ func TestSchemaCache_TenantsShareNoCachedResults(t *testing.T) {
 		}
 		return a.Decision
 	}
+
 	decisions := map[Decision]int{}
 	for range 60 {
 		i := rng.IntN(tenants)
@@ -154,12 +160,14 @@ func TestSchemaCache_TenantsShareNoCachedResults(t *testing.T) {
 				fmt.Sprintf("doc:d#banned@user:u%d", rng.IntN(users)),
 			}[rng.IntN(4)])
 		}
+
 		op := []Op{Touch, Touch, Delete}[rng.IntN(3)]
 		for _, name := range []string{fmt.Sprint("t", i), fmt.Sprint("twin", i)} {
 			for _, text := range texts {
 				write(name, op, text)
 			}
 		}
+
 		for range 2 { // the second round uses cached results
 			for u := range users {
 				for i := range tenants {
@@ -173,6 +181,7 @@ func TestSchemaCache_TenantsShareNoCachedResults(t *testing.T) {
 			eager.Wait()
 		}
 	}
+
 	if decisions[Allowed] < 200 || decisions[Denied] < 200 || eager.Stats().Hits < 200 {
 		t.Errorf("%v, %d from the cache", decisions, eager.Stats().Hits)
 	}

@@ -70,6 +70,7 @@ func (s Schemas) History(ctx context.Context, c Consistency) (*SchemaHistory, er
 	if err != nil {
 		return nil, err
 	}
+
 	history := &SchemaHistory{Token: tn.log.token(v)}
 	for _, version := range stored {
 		if !PrivilegesOf(ctx).May(ScopeAudit) {
@@ -77,6 +78,7 @@ func (s Schemas) History(ctx context.Context, c Consistency) (*SchemaHistory, er
 		}
 		history.Versions = append(history.Versions, version.SchemaVersion)
 	}
+
 	if writes := v.RecordVersions(store.SchemaRecord); len(writes) > 0 {
 		oldest := max(slices.Min(writes), tn.log.Store().Horizon(), v.Incarnation())
 		history.OldestToken = tn.log.tokenAt(v.Incarnation(), oldest)
@@ -91,6 +93,7 @@ func (s Schemas) ReadVersion(ctx context.Context, number uint64, c Consistency) 
 	if tn.log.isReplicaOrEdge() {
 		return SchemaText{}, NotServedByEdge("an edge has no earlier versions of the schema")
 	}
+
 	v, err := tn.view(ctx, c)
 	if err != nil {
 		return SchemaText{}, err
@@ -99,10 +102,12 @@ func (s Schemas) ReadVersion(ctx context.Context, number uint64, c Consistency) 
 	if err != nil {
 		return SchemaText{}, err
 	}
+
 	i := slices.IndexFunc(stored, func(version storedSchema) bool { return version.Number == number })
 	if i < 0 {
 		return SchemaText{}, unknownSchemaVersion(v.Tenant(), number, stored)
 	}
+
 	var text bytes.Buffer
 	if err := s.copyYielding(ctx, &text, flate.NewReader(bytes.NewReader(stored[i].compressed))); err != nil {
 		return SchemaText{}, err
@@ -167,6 +172,7 @@ func (s Schemas) records(ctx context.Context, v store.View, by Caller, source st
 		// unchanged schema gets none, so that redeploying it does not push older versions out.
 		return records, nil
 	}
+
 	stored, err := storedSchemasAt(v)
 	if err != nil {
 		return nil, err
@@ -175,6 +181,7 @@ func (s Schemas) records(ctx context.Context, v store.View, by Caller, source st
 	if len(stored) > 0 {
 		number = stored[0].Number + 1
 	}
+
 	version, err := s.versionRecord(ctx, number, by, source, constraints.next)
 	if err != nil {
 		return nil, err

@@ -78,6 +78,7 @@ func (s Selection) check(v store.View, g *graph.Graph, f tuple.Filter) *Error {
 			}
 		}
 	}
+
 	for _, relation := range s.Relations {
 		f.Relation = relation
 		if err := checkReadFilter(v, g, f); err != nil {
@@ -108,11 +109,13 @@ func (s Selection) scans(f tuple.Filter) iter.Seq[tuple.Filter] {
 	case len(s.SubjectIDs) > 0 && !namesObject:
 		subjects = s.SubjectIDs
 	}
+
 	// If the filter has an ID to look up, scan each relation separately. Without an ID, every scan reads the
 	// whole tenant, so one scan is better.
 	if usesIndex := (f.Type != "" && ids[0] != "") || (f.SubjectType != "" && subjects[0] != ""); usesIndex && len(s.Relations) > 0 {
 		relations = s.Relations
 	}
+
 	return func(yield func(tuple.Filter) bool) {
 		scan := f
 		for _, scan.ID = range ids {
@@ -134,6 +137,7 @@ func (s Selection) scan(v store.View, f tuple.Filter, after *tuple.Key, pause fu
 		if after != nil && !part.Matches(tuple.Tuple{Object: after.Object, Relation: after.Relation, Subject: after.Subject}) {
 			continue
 		}
+
 		wantsMore := true
 		err := v.Scan(part, after, pause, func(t tuple.Tuple) bool {
 			wantsMore = !s.matches(&t) || yield(t)
@@ -142,11 +146,13 @@ func (s Selection) scan(v store.View, f tuple.Filter, after *tuple.Key, pause fu
 		if err != nil || !wantsMore {
 			return err
 		}
+
 		after = nil
 		if err := pause(); err != nil {
 			return err
 		}
 	}
+
 	if after != nil {
 		return store.ErrNoPosition
 	}

@@ -132,6 +132,7 @@ func TestDeleteMatching_KeepsATenantCreatedAgain(t *testing.T) {
 		if _, _, err := w.in("shop").open().Schemas().Write(t.Context(), ann, WriteSchemaRequest{Source: docs}); err != nil {
 			t.Fatal(err)
 		}
+
 		var texts []string
 		for i := range n {
 			texts = append(texts, fmt.Sprintf("doc:%d#viewer@user:ann", i))
@@ -141,6 +142,7 @@ func TestDeleteMatching_KeepsATenantCreatedAgain(t *testing.T) {
 		}
 	}
 	fill()
+
 	first := true
 	err := w.in("shop").open().DeleteMatching(t.Context(), ann, DeleteMatchingRequest{
 		Filter: tuple.Filter{Type: "doc"}, AllowBroadFilter: true,
@@ -159,6 +161,7 @@ func TestDeleteMatching_KeepsATenantCreatedAgain(t *testing.T) {
 	} else if got := reasonOf(t, err); got != "TENANT_NOT_FOUND" {
 		t.Errorf("the deletion ended with %s", got)
 	}
+
 	left := 0
 	reading, err := w.in("shop").open().Read(t.Context(), ReadRequest{Filter: tuple.Filter{Type: "doc"}, Consistency: Consistency{Mode: Latest}})
 	if err != nil {

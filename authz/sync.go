@@ -111,6 +111,7 @@ func (s Syncs) Register(ctx context.Context, by Caller, r RegisterSyncRequest) (
 	if err := validateSync(Sync{Shapes: r.Shapes, Queries: r.Queries, MaxAge: r.MaxAge, Source: r.Source}); err != nil {
 		return "", "", err
 	}
+
 	first := SyncFence{Name: r.Name, Registration: rand.Text()}
 	change := syncChange{name: r.Name, action: "register", fence: first.value(), edit: func(t syncTable) error { return t.register(&r) }}
 	if r.IfUnchangedSince != "" {
@@ -120,6 +121,7 @@ func (s Syncs) Register(ctx context.Context, by Caller, r RegisterSyncRequest) (
 		}
 		change.unchangedSince = earlier.Revision()
 	}
+
 	token, err = s.change(ctx, by, change)
 	if err != nil {
 		return "", "", err
@@ -149,6 +151,7 @@ func validateSync(s Sync) *Error {
 			Fix:     fmt.Sprintf("use a text of at most %d bytes", maxSyncSource),
 		}
 	}
+
 	for i, text := range shapes {
 		if _, err := tuple.ParseShape(text); err != nil {
 			e := tupleError(err)
@@ -156,6 +159,7 @@ func validateSync(s Sync) *Error {
 			return e
 		}
 	}
+
 	for shape := range s.Queries {
 		if !slices.Contains(s.Shapes, shape) {
 			return &Error{
@@ -198,6 +202,7 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 			Fix:     fmt.Sprintf(`let it manage its relations again with "pemba sync resume %s"`, r.Name),
 		}
 	}
+
 	if exists && old.Source != r.Source && !r.AllowNewSource {
 		return &Error{
 			Reason:  apierr.SyncSourceChanged,
@@ -215,6 +220,7 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 			Fix:     fmt.Sprintf(`name its shapes, or end it with "pemba sync remove %s"`, r.Name),
 		}
 	}
+
 	// Keep the shapes that this registration omits. If they were dropped silently, nobody would notice that
 	// their revocations are no longer synced.
 	entry := Sync{Shapes: sortedSet(old.Shapes, r.Shapes), Queries: map[string]SyncQuery{}, MaxAge: r.MaxAge, Source: r.Source}
@@ -260,6 +266,7 @@ func (t syncTable) manage(name string, entry Sync) error {
 			}
 		}
 	}
+
 	if total > maxSyncShapes {
 		return tooManyShapes(total)
 	}
@@ -283,6 +290,7 @@ func (s Syncs) ReleaseShapes(ctx context.Context, by Caller, name string, shapes
 	if len(shapes) > maxSyncShapes {
 		return tooManyShapes(len(shapes))
 	}
+
 	return s.changeKnown(ctx, by, name, "release-shapes", func(t syncTable, entry Sync) error {
 		for _, shape := range shapes {
 			if !slices.Contains(entry.Shapes, shape) && !slices.Contains(entry.ReleasedShapes, shape) {
@@ -295,6 +303,7 @@ func (s Syncs) ReleaseShapes(ctx context.Context, by Caller, name string, shapes
 				}
 			}
 		}
+
 		entry.release(shapes)
 		t[name] = entry
 		return nil
@@ -379,6 +388,7 @@ func (s Syncs) change(ctx context.Context, by Caller, change syncChange) (token 
 			Fix:     "use a name that a tenant could have, such as shop",
 		}
 	}
+
 	for range maxRevalidations {
 		v, err := tn.view(ctx, Consistency{Mode: Latest})
 		if err != nil {
@@ -388,6 +398,7 @@ func (s Syncs) change(ctx context.Context, by Caller, change syncChange) (token 
 		if err != nil {
 			return "", err
 		}
+
 		out, err := tn.log.replicate(ctx, c)
 		switch {
 		case err != nil:
@@ -418,11 +429,13 @@ func (change *syncChange) command(v store.View, by Caller, now int64) (store.Com
 	if err := change.edit(table); err != nil {
 		return store.Command{}, err
 	}
+
 	before, _, _ := v.Record(syncTableRecord)
 	after, err := json.Marshal(table)
 	if err != nil {
 		return store.Command{}, internal(err)
 	}
+
 	c := store.Command{
 		Kind:          store.KindWrite,
 		Tenant:        v.Tenant(),
@@ -441,11 +454,13 @@ func (change *syncChange) command(v store.View, by Caller, now int64) (store.Com
 		// may be a necessary step before access can be revoked.
 		Revokes: true,
 	}
+
 	if change.unchangedSince != 0 {
 		// Compare revisions rather than values. A registration followed by a release would restore the old
 		// value.
 		c.Preconditions = append(c.Preconditions, store.Precondition{Kind: store.PreRecordUnchanged, Record: fenceKey(change.name), Since: change.unchangedSince})
 	}
+
 	// Start the sync's age at zero only on its first registration. If every registration reset the age, a
 	// sync process that keeps restarting would look up to date.
 	_, _, hasReport := v.Record(reportKey(change.name))
@@ -456,6 +471,7 @@ func (change *syncChange) command(v store.View, by Caller, now int64) (store.Com
 		}
 		c.Records = append(c.Records, update)
 	}
+
 	if !slices.Equal(before, after) {
 		c.Records = append(c.Records,
 			store.RecordUpdate{Key: syncTableRecord, Value: after}, store.RecordUpdate{Key: store.SyncsRecord, Value: table.managers()})

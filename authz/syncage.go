@@ -40,6 +40,7 @@ func (s *Service) syncAgesIn(v store.View, isWanted func(SyncAge) bool) []SyncAg
 	if len(limits) == 0 {
 		return nil
 	}
+
 	var ages []SyncAge
 	now := s.now()
 	for limit := range bytes.FieldsSeq(limits) {
@@ -54,6 +55,7 @@ func (s *Service) syncAgesIn(v store.View, isWanted func(SyncAge) bool) []SyncAg
 	if len(ages) == 0 {
 		return nil
 	}
+
 	shapes := map[string][]string{}
 	for line := range strings.SplitSeq(string(lines), "\n") {
 		shape, name, _ := strings.Cut(line, " ")

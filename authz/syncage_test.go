@@ -14,6 +14,7 @@ func TestSync_QueriesFailWhileItIsOlderThanItsMaxAge(t *testing.T) {
 	first := w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann", "doc:a#banned@user:bob")
 	now := time.Now()
 	w.opts.Now = func() int64 { return now.UnixNano() }
+
 	request := RegisterSyncRequest{Name: "shop", Shapes: []string{"group#member@user"}, MaxAge: time.Minute - 1}
 	_, _, err := w.open().Syncs().Register(ctx, ann, request)
 	w.wantReason(err, "INVALID_FIELD")
@@ -24,6 +25,7 @@ func TestSync_QueriesFailWhileItIsOlderThanItsMaxAge(t *testing.T) {
 	doc, user := tuple.Object{Type: "doc", ID: "a"}, tuple.Subject{Type: "user", ID: "ann"}
 	page := harness.Must(w.open().ListObjects(ctx, ListObjectsRequest{Type: "doc", Permission: "view", Subject: user, Limit: 1}))
 	harness.NoError(t, page.Each(ctx, func(Listed) bool { return true }))
+
 	want := func(permission, reason string) {
 		t.Helper()
 		tn, q := w.open(), Query{Object: doc, Permission: permission, Subject: user}
@@ -49,15 +51,18 @@ func TestSync_QueriesFailWhileItIsOlderThanItsMaxAge(t *testing.T) {
 			w.wantReason(errorOf(tn.ListObjects(ctx, ListObjectsRequest{Type: "doc", Permission: "view", Subject: user, Cursor: page.Cursor()})), reason)
 		}
 	}
+
 	now = now.Add(time.Minute)
 	want("view", "")
 	now = now.Add(time.Second)
 	want("view", "SYNC_STALE")
 	want("banned", "")
+
 	w.wantReason(w.open().Syncs().Report(ctx, ann, SyncFence{Name: "shop", Registration: registration}, now, nil), "")
 	want("view", "")
 	now = now.Add(61 * time.Second)
 	want("view", "SYNC_STALE")
+
 	w.wantReason(w.open().Syncs().Release(ctx, ann, "shop"), "")
 	want("view", "")
 }

@@ -103,6 +103,7 @@ func (s Syncs) Report(ctx context.Context, by Caller, fence SyncFence, completeA
 	if fence.Registration == "" || fenceIn(v, fence.Name) != fence {
 		return fencedError(fence.Name)
 	}
+
 	report := syncReport{CompleteAt: reportIn(v, fence.Name).CompleteAt, ReportedAt: tn.service.now()}
 	if completeAt.After(time.Unix(0, report.ReportedAt)) {
 		report.CompleteAt = report.ReportedAt
@@ -112,6 +113,7 @@ func (s Syncs) Report(ctx context.Context, by Caller, fence SyncFence, completeA
 	for _, fault := range faults[:min(len(faults), maxSyncFaults)] {
 		report.Faults = append(report.Faults, strings.ToValidUTF8(fault[:min(len(fault), maxSyncFaultBytes)], ""))
 	}
+
 	c := store.Command{
 		Kind:          store.KindWrite,
 		Tenant:        v.Tenant(),
@@ -123,6 +125,7 @@ func (s Syncs) Report(ctx context.Context, by Caller, fence SyncFence, completeA
 		// Count as a revocation, so that a sync can still report its problems when the store is full.
 		Revokes: true,
 	}
+
 	out, err := tn.log.replicate(ctx, c)
 	switch {
 	case err != nil:
@@ -153,6 +156,7 @@ func (s *Service) OldestSyncs(ctx context.Context) []TenantSync {
 			if err != nil || tenantname.Name(tenant.Name).IsReserved() || !privileges.MayUse(tenant.Name) {
 				continue
 			}
+
 			table, _ := syncsOf(v) // requests that use these syncs report the error
 			for name, entry := range table {
 				if len(entry.Shapes) > 0 {
@@ -161,6 +165,7 @@ func (s *Service) OldestSyncs(ctx context.Context) []TenantSync {
 			}
 		}
 	}
+
 	slices.SortFunc(syncs, func(a, b TenantSync) int { return cmp.Compare(b.Age, a.Age) })
 	return syncs[:min(len(syncs), maxOldestSyncs)]
 }

@@ -24,6 +24,7 @@ func (tn *Tenant) requireSyncsFit(ctx context.Context, v store.View, old, next *
 	if err != nil {
 		return err
 	}
+
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 	pause := t.pauser(ctx)
@@ -32,11 +33,13 @@ func (tn *Tenant) requireSyncsFit(ctx context.Context, v store.View, old, next *
 			return err
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		entry := table[name]
 		if entry.IsReleased {
 			continue
 		}
+
 		for _, shape := range entry.Shapes {
 			if err := pause(); err != nil {
 				return err

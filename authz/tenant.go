@@ -118,6 +118,7 @@ func (s *Service) openNew(ctx context.Context, name string) (Tenant, error) {
 			Fix:     "use a name that \"pemba whoami\" shows, or another key",
 		}
 	}
+
 	// Create exactly this name, without substituting Privileges.Default.
 	return s.findLog(ctx, tenantName{stored: name, shown: name}, commitlog.Directory.Open)
 }

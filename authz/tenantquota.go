@@ -51,10 +51,12 @@ func (s *Service) SetTenantQuota(ctx context.Context, by Caller, tenant string, 
 			Fix:     "use at least 64 KiB",
 		}
 	}
+
 	// Check that the tenant exists, so that a misspelled name does not look like success.
 	if _, err := s.TenantQuota(ctx, tenant); err != nil {
 		return TenantQuota{}, err
 	}
+
 	quotas := &s.peek(QuotasTenant).log
 	// Exempt the commands from the memory limits, because operators need to set quotas most when the store is
 	// full.
@@ -65,6 +67,7 @@ func (s *Service) SetTenantQuota(ctx context.Context, by Caller, tenant string, 
 			return TenantQuota{}, proposeError(err)
 		}
 	}
+
 	c.Kind = store.KindWrite
 	c.Records = []store.RecordUpdate{{Key: maxSizeKey + tenant, Value: strconv.AppendInt(nil, maxSize, 10), Delete: maxSize == DefaultQuota}}
 	if _, err := quotas.propose(ctx, c); err != nil {
@@ -78,6 +81,7 @@ func (s *Service) TenantQuota(ctx context.Context, tenant string) (TenantQuota, 
 	if tenant == "" {
 		return TenantQuota{}, &Error{Reason: apierr.InvalidField, Field: "tenant", Message: "the name of the tenant is missing", Fix: "name the tenant"}
 	}
+
 	if err := s.peek(QuotasTenant).log.catchUp(ctx); err != nil {
 		return TenantQuota{}, err
 	}
@@ -89,6 +93,7 @@ func (s *Service) TenantQuota(ctx context.Context, tenant string) (TenantQuota, 
 	if err != nil {
 		return TenantQuota{}, err
 	}
+
 	limit, err := s.quotaOf(v.Tenant())
 	if err != nil {
 		return TenantQuota{}, err
@@ -104,6 +109,7 @@ func (s *Service) quotaOf(tenant string) (TenantQuota, error) {
 	if _, exists := quotas.Tenant(QuotasTenant); !exists && !quotas.IsDropped() {
 		return configured, nil
 	}
+
 	v, err := quotas.View(QuotasTenant, 0)
 	if err != nil {
 		// The node is loading the quotas, or has found them corrupt.
@@ -114,6 +120,7 @@ func (s *Service) quotaOf(tenant string) (TenantQuota, error) {
 			Err:     err,
 		}
 	}
+
 	if value, _, ok := v.Record(maxSizeKey + tenant); ok {
 		// SetTenantQuota has written the value, so it is a valid number.
 		size, _ := strconv.ParseInt(string(value), 10, 64)
@@ -141,6 +148,7 @@ func (l *openLog) addQuota(ctx context.Context, c *store.Command) error {
 	if name.BelongsToServer() {
 		return nil
 	}
+
 	limit, err := l.service.quotaOf(name.Final())
 	if err != nil && !c.OnlyRevokes() {
 		return err
@@ -148,10 +156,12 @@ func (l *openLog) addQuota(ctx context.Context, c *store.Command) error {
 	if err != nil || limit.MaxSize == NoQuota {
 		return nil
 	}
+
 	c.Limit = limit.MaxSize
 	if privileges := PrivilegesOf(ctx); privileges != nil {
 		c.MaxTenants = privileges.MaxTenants
 	}
+
 	v, err := l.Store().View(c.Tenant, 0)
 	if err != nil {
 		// The tenant does not exist yet, or the command will fail.
@@ -205,6 +215,7 @@ func (l *openLog) requireFewerTenants(ctx context.Context, name string, limit in
 	if err := l.catchUp(ctx); err != nil {
 		return err
 	}
+
 	count := 0
 	for t, err := range l.service.allTenants(ctx, tenantname.RestoringPrefix, limit) {
 		if err != nil {
@@ -217,6 +228,7 @@ func (l *openLog) requireFewerTenants(ctx context.Context, name string, limit in
 			count++
 		}
 	}
+
 	for t, err := range l.service.visibleTenants(ctx, "", limit) {
 		if err != nil {
 			return err
@@ -225,6 +237,7 @@ func (l *openLog) requireFewerTenants(ctx context.Context, name string, limit in
 			count++
 		}
 	}
+
 	if count >= limit {
 		return &Error{
 			Reason:  apierr.QuotaExceeded,

@@ -36,18 +36,21 @@ func (s *Service) createTenant(ctx context.Context, by Caller, name string, reco
 	if err != nil {
 		return "", err
 	}
+
 	if err := tn.log.catchUp(ctx); err != nil {
 		return "", err
 	}
 	if _, isRestoring := tn.log.Store().Tenant(tenantname.Name(name).Restoring()); isRestoring {
 		return "", tn.log.unknownTenant(tn.name)
 	}
+
 	c := store.Command{Kind: store.KindCreateTenant, Tenant: name, Actor: by.Name, Address: by.Address, Reason: by.Reason, Records: records}
 	if _, exists := tn.log.Store().Tenant(name); exists {
 		// Report the duplicate without proposing the command. A full cluster would reject the command with a
 		// different error. That error would be fatal for a node that loads an OpenFGA store at startup.
 		return "", outcomeError(store.Outcome{Code: store.CodeTenantExists}, &c)
 	}
+
 	out, err := tn.log.propose(ctx, c)
 	if err != nil {
 		return "", err
@@ -66,17 +69,20 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 	if err != nil {
 		return err
 	}
+
 	names := []string{resolved.stored, tenantname.Name(resolved.stored).Restoring()}
 	found, end, err := s.beginDeletion(ctx, names)
 	if err != nil {
 		return err
 	}
 	defer end()
+
 	for _, tenant := range names {
 		existing, exists := found[tenant]
 		if !exists {
 			continue
 		}
+
 		// The command may reach the log long after its caller has given up. It must not delete a later tenant of this name.
 		_, err := s.own.propose(ctx, store.Command{
 			Kind:        store.KindDeleteTenant,
@@ -105,6 +111,7 @@ func (s *Service) beginDeletion(ctx context.Context, names []string) (found map[
 			return nil, nil, contextError(err)
 		}
 	}
+
 	if err = s.own.catchUp(ctx); err == nil {
 		found, err = s.describeTenants(ctx, names)
 	}
@@ -130,6 +137,7 @@ func (tn *Tenant) Load(ctx context.Context, by Caller, source string, constraint
 	if err != nil {
 		return false, err
 	}
+
 	v, err := tn.latestView()
 	if err != nil {
 		return false, err
@@ -137,6 +145,7 @@ func (tn *Tenant) Load(ctx context.Context, by Caller, source string, constraint
 	if _, _, written := v.Record(store.SchemaRecord); written || isOpenFGAStore(v) {
 		return false, nil
 	}
+
 	records, err := tn.Schemas().records(ctx, v, by, source, change)
 	if err != nil {
 		return false, err
@@ -156,6 +165,7 @@ func (tn *Tenant) Load(ctx context.Context, by Caller, source string, constraint
 	if err := requireWriter(v, &c, ""); err != nil {
 		return false, err
 	}
+
 	out, err := tn.log.replicate(ctx, c)
 	switch {
 	case err != nil:
@@ -221,11 +231,13 @@ func (s *Service) visibleTenants(ctx context.Context, after string, expected int
 			yield(commitlog.Tenant{}, err)
 			return
 		}
+
 		visit := func(t commitlog.Tenant) bool { return tenantname.Name(t.Name).IsReserved() || yield(t, nil) }
 		for _, r := range ranges {
 			if t, exists := firsts[r.first]; exists && !visit(t) {
 				return
 			}
+
 			isPassed := after > r.first && !strings.HasPrefix(after, r.first)
 			if !r.isPrefix || isPassed {
 				continue
@@ -289,6 +301,7 @@ func (s *Service) allTenants(ctx context.Context, after string, expected int) it
 				yield(commitlog.Tenant{}, nodeError(err))
 				return
 			}
+
 			for _, t := range tenants {
 				after = t.Name
 				if !yield(t, nil) {

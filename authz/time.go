@@ -54,6 +54,7 @@ func (l *openLog) requireBansInEffect(ctx context.Context, g *graph.Graph, updat
 	if !slices.ContainsFunc(updates, expires) {
 		return nil
 	}
+
 	now, err := l.readClock(ctx)
 	if err != nil {
 		return err
@@ -63,6 +64,7 @@ func (l *openLog) requireBansInEffect(ctx context.Context, g *graph.Graph, updat
 		if !expires(u) || at <= now.Wall || at > now.Time() || g.Dependencies().Step(changeOf(u)) == schema.StepGrant {
 			continue
 		}
+
 		key := u.Tuple.Key().String()
 		return &Error{
 			Reason: apierr.InvalidState,
@@ -136,12 +138,14 @@ func (s *Service) PlanTimeReset(ctx context.Context) (TimeReset, error) {
 	if err != nil {
 		return TimeReset{}, err
 	}
+
 	since, until := now.Wall, now.Time()
 	plan := TimeReset{Time: time.Unix(0, until)}
 	if now.Ahead() <= clock.Tolerance {
 		return plan, nil
 	}
 	plan.WatermarkOffset = now.Ahead()
+
 	for tenant, err := range s.allTenants(ctx, "", maxListed) {
 		switch {
 		case err != nil:
@@ -149,11 +153,13 @@ func (s *Service) PlanTimeReset(ctx context.Context) (TimeReset, error) {
 		case ctx.Err() != nil:
 			return TimeReset{}, contextError(context.Cause(ctx))
 		}
+
 		holder := s.peek(tenant.Name)
 		if _, isLoaded := holder.log.Store().Tenant(tenant.Name); !isLoaded {
 			plan.Unexamined++
 			continue
 		}
+
 		revived, err := holder.revivedIn(since, until)
 		if err != nil {
 			return TimeReset{}, err
@@ -173,10 +179,12 @@ func (tn *Tenant) revivedIn(since, until int64) ([]RevivedItems, error) {
 	for _, k := range keys {
 		counts[k.Object.Type+"#"+k.Relation]++
 	}
+
 	var revived []RevivedItems
 	for _, relation := range slices.Sorted(maps.Keys(counts)) {
 		revived = append(revived, RevivedItems{Description: "tuples of " + relation, Count: counts[relation], IsPartial: len(keys) == maxRevived})
 	}
+
 	rt := tn.service.reservedTenant(tn.name.stored)
 	if rt == nil || rt.countExpired == nil {
 		return revived, nil
@@ -209,6 +217,7 @@ func (s *Service) ResetTime(ctx context.Context, by Caller, confirmed time.Durat
 			Message: fmt.Sprintf("the watermark is now %v ahead of the clock, not %v", now.Ahead().Round(time.Second), confirmed.Round(time.Second)),
 		}
 	}
+
 	out, err := s.cluster.Propose(ctx, store.Command{
 		Kind:      store.KindResetTime,
 		Actor:     by.Name,

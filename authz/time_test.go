@@ -131,6 +131,7 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 		t.Fatalf("got %s during the jump, want denied", got)
 	}
 	w.checker.Wait()
+
 	request := ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "bob"}, Limit: 1}
 	list, err := w.ListObjects(t.Context(), w.name, request)
 	if err != nil {
@@ -139,6 +140,7 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 	if err := list.Each(t.Context(), func(Listed) bool { return true }); err != nil {
 		t.Fatal(err)
 	}
+
 	capture, err := w.cluster.Store().CaptureReplica(DefaultTenant, 0, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -152,12 +154,14 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 	if diff := cmp.Diff(want, plan); diff != "" {
 		t.Error(diff)
 	}
+
 	if err := w.ResetTime(t.Context(), ann, time.Minute); reasonOf(t, err) != "INVALID_STATE" {
 		t.Errorf("a reset by more than was confirmed: got %v, want INVALID_STATE", err)
 	}
 	if err := w.ResetTime(t.Context(), ann, plan.WatermarkOffset); err != nil {
 		t.Fatal(err)
 	}
+
 	for object, want := range map[string]string{"doc:a": "allowed", "doc:c": "denied"} {
 		if got := w.decide(newCheckRequest(object, "view", "user:ann")); got != want {
 			t.Errorf("%s: got %s after the reset, want %s", object, got, want)
@@ -177,6 +181,7 @@ func TestResetTime_RevivesWhatItAnnounces(t *testing.T) {
 	if err := replica.Restore(&snapshot); err != nil {
 		t.Fatal(err)
 	}
+
 	stream := w.openReplica(ReplicaRequest{})
 	stream.Ping(t.Context(), 1)
 	stream.load(t)

@@ -85,6 +85,7 @@ func (l *openLog) replicateOnce(ctx context.Context, c store.Command) (store.Out
 	if err := l.checkNotRecovered(); err != nil {
 		return store.Outcome{}, err
 	}
+
 	if c.Kind == store.KindCreateTenant && !c.IsExempt {
 		end, err := l.beginCreation(ctx, c.Owner().Name)
 		if err != nil {
@@ -95,10 +96,12 @@ func (l *openLog) replicateOnce(ctx context.Context, c store.Command) (store.Out
 	if err := l.addQuota(ctx, &c); err != nil {
 		return store.Outcome{}, err
 	}
+
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
 	ctx, done := l.service.startSpan(ctx, "propose")
 	c.CorrelationID = l.service.correlationID(ctx)
+
 	out, err := l.full().Propose(ctx, c)
 	if errors.Is(err, commitlog.ErrStoreFull) && c.RequestID != "" && c.OnlyRevokes() {
 		// A revocation must not fail just because there is no memory for its request ID. Evict the

@@ -97,6 +97,7 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 	if err := tn.log.checkFresh(); err != nil {
 		return nil, err
 	}
+
 	w := &Watch{tenant: &tn, types: r.Types, filter: r.Filter, anyOf: r.AnyOf}
 	w.history = historyOf(tn.log.Source)
 	if r.StartToken == "" {
@@ -117,6 +118,7 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 		if err != nil {
 			return nil, err
 		}
+
 		// The token has just been validated.
 		p, _ := consistencytoken.Parse(r.StartToken)
 		w.history, w.incarnation = historyOf(tn.log.Source), p.Tenant
@@ -127,6 +129,7 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 		tn.chargeRequest(ctx)
 	}
 	w.readRevision = w.deliveredRevision
+
 	if len(r.AnyOf) > 0 {
 		ev, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
 		if hasReason(err, apierr.ConsistencyTokenExpired) {
@@ -155,6 +158,7 @@ func (tn *Tenant) checkWatchNames(ctx context.Context, v store.View, r *WatchReq
 	if err != nil {
 		return err
 	}
+
 	for i, typ := range r.Types {
 		if err := checkFilter(g, tuple.Filter{Type: typ}); err != nil {
 			err.Field = fmt.Sprintf("object_types[%d]", i)
@@ -162,6 +166,7 @@ func (tn *Tenant) checkWatchNames(ctx context.Context, v store.View, r *WatchReq
 			return err
 		}
 	}
+
 	if !hasFilter {
 		return nil
 	}
@@ -199,6 +204,7 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 	if err := w.checkHistory(); err != nil {
 		return WatchedRevision{}, err
 	}
+
 	waitCtx, cancel := context.WithTimeout(ctx, min(timeout, w.tenant.log.freshFor()))
 	defer cancel()
 	for first := true; ; first = false {
@@ -229,6 +235,7 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 			}
 			return WatchedRevision{Token: w.Token()}, nil
 		}
+
 		if err := w.fillBuffer(ctx, waitCtx); err != nil {
 			return WatchedRevision{}, err
 		}
@@ -273,10 +280,12 @@ func (w *Watch) fillBuffer(ctx, waitCtx context.Context) error {
 	if err != nil || size <= largeWatchBytes {
 		return err
 	}
+
 	if permits.Take(owner, 1) == nil {
 		w.permit.hold(ctx, func() { permits.Release(owner, 1) })
 		return nil
 	}
+
 	// Drop the changes while waiting for the permit, to free their memory, and read them again afterward.
 	w.ready, w.readRevision = nil, w.deliveredRevision
 	release, err := permits.Acquire(waitCtx, owner)
@@ -327,6 +336,7 @@ func (w *Watch) read(ctx context.Context) (size int, err error) {
 		if err := w.checkHistory(); err != nil {
 			return err
 		}
+
 		until := min(newest, w.deliveredRevision+watchStep)
 		ready, next, err = w.tenant.log.Store().SharedChanges(w.tenant.name.stored, w.incarnation, w.deliveredRevision, until, maxBuffered)
 		if err != nil {
@@ -337,6 +347,7 @@ func (w *Watch) read(ctx context.Context) (size int, err error) {
 		}
 		return nil
 	})
+
 	if errors.Is(err, store.ErrHorizon) {
 		// Read the audit trail outside readChanges, so that the tenant's other watches do not wait for the
 		// disk.
@@ -345,6 +356,7 @@ func (w *Watch) read(ctx context.Context) (size int, err error) {
 	if err != nil {
 		return 0, err
 	}
+
 	for _, r := range ready {
 		for _, c := range r.Tuples {
 			size += changeBytes + c.Tuple.Size()
@@ -362,6 +374,7 @@ func (w *Watch) readOld(ctx context.Context, until uint64) (ready []store.Revisi
 		// The store's horizon has moved since the caller read the newest revision.
 		return nil, w.deliveredRevision, nil
 	}
+
 	revisions, next, err := w.tenant.log.oldRevisions(ctx, w.tenant.name.stored, w.deliveredRevision, until)
 	if hasReason(err, apierr.HistoryExpired) {
 		return nil, 0, watchTooOld(contextError(err).Message)
@@ -369,6 +382,7 @@ func (w *Watch) readOld(ctx context.Context, until uint64) (ready []store.Revisi
 	if err != nil {
 		return nil, 0, err
 	}
+
 	_, step := work.BeginStep(ctx)
 	defer step.End()
 	for _, old := range revisions {

@@ -138,6 +138,7 @@ func (l *openLog) writeValidated(ctx context.Context, validate func() (store.Com
 		if incarnation != 0 && c.Incarnation > incarnation {
 			return WriteResult{}, unknownTenant(c.Tenant)
 		}
+
 		if err != nil {
 			if earlier, ok := l.earlierOutcome(&c); ok {
 				return l.writeResult(&c, earlier)
@@ -151,6 +152,7 @@ func (l *openLog) writeValidated(ctx context.Context, validate func() (store.Com
 			}
 			return WriteResult{}, err
 		}
+
 		out, err := l.replicate(ctx, c)
 		if err != nil {
 			return WriteResult{}, proposeError(err)
@@ -158,6 +160,7 @@ func (l *openLog) writeValidated(ctx context.Context, validate func() (store.Com
 		if out.Code != store.CodeSchemaChanged && out.Code != store.CodeTenantIncarnation {
 			return l.writeResult(&c, out)
 		}
+
 		// The schema or the tenant has changed. Wait for that change, and validate again.
 		if err := l.Wait(ctx, out.Revision); err != nil {
 			return WriteResult{}, nodeError(err)
@@ -244,6 +247,7 @@ func (tn *Tenant) writeCommandAt(ctx context.Context, v store.View, by Caller, r
 		RequestID:   r.RequestID,
 		Updates:     r.Updates,
 	}
+
 	// Fill in the whole command before validating it. If validation fails, earlierOutcome needs the complete
 	// command to recognize a retry.
 	c.Preconditions, err = convertPreconditions(r.Preconditions)
@@ -254,12 +258,14 @@ func (tn *Tenant) writeCommandAt(ctx context.Context, v store.View, by Caller, r
 	if r.Metadata != "" {
 		c.Records = []store.RecordUpdate{{Key: store.MetadataRecord, Value: []byte(r.Metadata)}}
 	}
+
 	// Deletions are allowed even if the tenant is over its quota. Classify the write before adding the fence
 	// record. That record would count as new data, and would block a sync's deletions.
 	isFencedDeletion := r.SyncFence.Name != "" && !c.AddsData()
 	if r.SyncFence.Name != "" {
 		r.SyncFence.addTo(&c)
 	}
+
 	tn.chargeRequest(ctx)
 	g, rev, err := tn.graphOf(ctx, v)
 	if err == nil {
@@ -270,12 +276,14 @@ func (tn *Tenant) writeCommandAt(ctx context.Context, v store.View, by Caller, r
 	}
 	c.SchemaRevision = rev
 	c.Revokes = isFencedDeletion || onlyRevokes(g, v, r.Updates)
+
 	if err := tn.validatePreconditions(ctx, g, r.Preconditions); err != nil {
 		return c, err
 	}
 	if err := tn.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil {
 		return c, err
 	}
+
 	if tenantname.Name(tn.name.stored).IsRestoring() && isOpenFGAStore(v) {
 		c.Records = append(c.Records, copiedShapeRecords(v, r.Updates)...)
 	}
@@ -338,6 +346,7 @@ func checkEach(ctx context.Context, scheduler *work.Scheduler, g *graph.Graph, u
 		t = &task{scheduler: scheduler}
 		defer t.release()
 	}
+
 	duplicate, first, hasDuplicate := store.FirstDuplicate(updates)
 	for i := range updates {
 		if hasContext(updates[i]) || (i > 0 && i%updatesPerYield == 0) {
@@ -345,6 +354,7 @@ func checkEach(ctx context.Context, scheduler *work.Scheduler, g *graph.Graph, u
 				return err
 			}
 		}
+
 		if err := check(g, &updates[i]); err != nil {
 			return tupleError(err).underField(fmt.Sprintf("updates[%d].tuple", i))
 		}
@@ -417,6 +427,7 @@ func convertPreconditions(in []Precondition) ([]store.Precondition, error) {
 		default:
 			return nil, internal(fmt.Errorf("precondition kind %d", p.Kind))
 		}
+
 		if p.hasToken() {
 			position, err := consistencytoken.Parse(p.Since)
 			if err != nil {
@@ -442,6 +453,7 @@ func (tn *Tenant) validatePreconditions(ctx context.Context, g *graph.Graph, in 
 			// The check is validated when it is evaluated.
 			continue
 		}
+
 		field := fmt.Sprintf("preconditions[%d]", i)
 		if p.hasToken() {
 			if _, err := tn.revisionOfToken(ctx, p.Since, field+".since"); err != nil {

@@ -98,6 +98,7 @@ func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error
 	if err := warmUp(ctx, load, []Op{load.Op}); err != nil {
 		return nil, err
 	}
+
 	var s rateSearch
 	var failure error
 	for ok := true; ok; load.Rate, ok = s.next(minRate) {
@@ -114,6 +115,7 @@ func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error
 	if len(c.Steps) == 0 {
 		return nil, failure
 	}
+
 	c.FailedRate, c.Exceeded = s.failed.Offered, s.failed.Exceeded
 	best := c.Steps[len(c.Steps)-1]
 	if len(s.held) > 0 {
@@ -121,6 +123,7 @@ func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error
 		c.Rate = best.Offered
 	}
 	c.Best = Summarize([]Result{best.Result})
+
 	if err := c.Best.verify(load.Queries.population); err != nil {
 		return nil, err
 	}

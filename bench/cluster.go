@@ -25,6 +25,7 @@ func StartCluster(ctx context.Context, binary string, n int, flags ...string) (_
 			}
 		}
 	}()
+
 	for i := range n {
 		args := slices.Clone(flags)
 		if n > 1 {
@@ -39,6 +40,7 @@ func StartCluster(ctx context.Context, binary string, n int, flags ...string) (_
 		if i > 0 {
 			args = append(args, "--join", strings.Join(addrs, ","))
 		}
+
 		node, err := StartNode(ctx, binary, args...)
 		if err != nil {
 			return nil, err
@@ -46,6 +48,7 @@ func StartCluster(ctx context.Context, binary string, n int, flags ...string) (_
 		nodes = append(nodes, node)
 		addrs = append(addrs, node.Addr)
 	}
+
 	if n > 1 {
 		if err := awaitVoters(ctx, addrs[0], n); err != nil {
 			return nil, err

@@ -95,10 +95,12 @@ func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool
 		d.Checks = maxDrawn
 	}
 	d.Checks = min(max(d.Checks, minDrawn), maxDrawn)
+
 	w := &drawing{Draw: d, random: newRandom(d.Seed), start: time.Now(), seen: map[Query]bool{}, isListed: map[Query]bool{}}
 	if err := w.collect(ctx); err != nil {
 		return nil, false, err
 	}
+
 	share := w.mixUnchecked()
 	isMixed = (len(w.allowed) > 0 || share == 0) && (len(w.others) > 0 || share == 1)
 	if len(w.allowed) == 0 {
@@ -106,6 +108,7 @@ func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool
 	} else if len(w.others) == 0 {
 		share = 1
 	}
+
 	// Use as many queries as possible while keeping the desired ratio and avoiding duplicates.
 	n := float64(d.Checks)
 	if share > 0 {
@@ -116,6 +119,7 @@ func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool
 	}
 	// Always return at least minDrawn queries, even if a small tenant forces some to be duplicates.
 	n = math.Floor(max(n, minDrawn))
+
 	shuffle(w.random, w.allowed)
 	shuffle(w.random, w.others)
 	for i := range int(n) {
@@ -324,6 +328,7 @@ func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, 
 	if err != nil {
 		return 0, err
 	}
+
 	hasWildcard := false
 	var excluded []string
 	err = receiveWhile(stream, func(m *pb.ListSubjectsResponse) bool {
@@ -337,6 +342,7 @@ func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, 
 		}
 		return true
 	})
+
 	for _, id := range excluded {
 		// Skip subjects that were already seen. A conditionally excluded subject is reported twice, as a
 		// result and as an exclusion.
@@ -345,6 +351,7 @@ func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, 
 			w.add(q, pb.Decision_DECISION_DENIED)
 		}
 	}
+
 	w.spent += 1 + float64(n)/resultsPerCheck
 	w.isListed[w.query(object, tuple.Subject{Type: typ})] = n < drawSubjects && !hasWildcard
 	return n, err
@@ -356,6 +363,7 @@ func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, 
 func (w *drawing) readIDs(ctx context.Context, filter *pb.TupleFilter, share float64, idOf func(*pb.Tuple) string) ([]string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	request := &pb.ReadRequest{Tenant: w.Tenant, Filter: filter}
 	if w.ReadsAll {
 		// Stop the budget's clock during the read.
@@ -368,6 +376,7 @@ func (w *drawing) readIDs(ctx context.Context, filter *pb.TupleFilter, share flo
 	if err != nil {
 		return nil, err
 	}
+
 	sample := idSample{ids: map[string]uint32{}}
 	read, hasMore := 0, false
 	err = receiveWhile(stream, func(m *pb.ReadResponse) bool {
@@ -382,6 +391,7 @@ func (w *drawing) readIDs(ctx context.Context, filter *pb.TupleFilter, share flo
 		w.spent += float64(len(m.GetTuples())) / resultsPerCheck
 		return len(sample.ids) == 0 || !w.hasSpent(share)
 	})
+
 	if err == nil && hasMore && w.OnTruncated != nil {
 		side := "an object of type " + filter.GetType()
 		if filter.GetSubject() != nil {

@@ -66,6 +66,7 @@ func (r *listRequest) read(ctx context.Context) error {
 		}
 		return readList(&r.list, stream, (*pb.ListObjectsResponse).GetObjects)
 	}
+
 	stream, err := r.client.ListSubjects(ctx, &pb.ListSubjectsRequest{
 		Tenant:             r.load.Tenant,
 		Object:             &pb.Object{Type: q.Object.Type, Id: q.Object.ID},

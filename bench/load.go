@@ -167,6 +167,7 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 	sched := l.begin(ctx)
 	responseTimes.begin(sched.start, l.Duration)
 	stop := l.supervise(ctx, responseTimes, cancel)
+
 	var wg sync.WaitGroup
 	for _, c := range callers {
 		wg.Go(func() {
@@ -192,6 +193,7 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 	if allAfter > allBefore {
 		r.MachineBusy = float64(busyAfter-busyBefore) / float64(allAfter-allBefore)
 	}
+
 	l.Queries.resumeAfter(&r)
 	if failure != nil {
 		return r, fmt.Errorf("run %s load: %w", l.Op, failure)
@@ -211,6 +213,7 @@ func (l *Load) supervise(ctx context.Context, responseTimes *timeline, fail func
 	if l.Fault != nil {
 		fault = time.After(l.FaultAfter)
 	}
+
 	gracePeriod := l.Timeout
 	if l.Retry && len(l.Conns) > 1 {
 		// Requests to a frozen node fail over only when their connection fails.
@@ -219,6 +222,7 @@ func (l *Load) supervise(ctx context.Context, responseTimes *timeline, fail func
 	if l.Timeout > 0 && l.Duration > 0 {
 		timeout = time.After(l.Duration + gracePeriod)
 	}
+
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -240,6 +244,7 @@ func (l *Load) supervise(ctx context.Context, responseTimes *timeline, fail func
 			}
 		}
 	})
+
 	return func() {
 		close(done)
 		wg.Wait()

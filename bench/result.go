@@ -140,6 +140,7 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timelin
 		// duration, or the measured rate would be too high.
 		took = max(took, time.Duration(l.dueTime(l.arrivals())))
 	}
+
 	all := newStats(l.Op, sample{})
 	parts := make([]*stats, len(callers[0]))
 	for i := range parts {
@@ -152,6 +153,7 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timelin
 	for _, part := range parts {
 		all.merge(part)
 	}
+
 	r := all.result(l.Callers, took)
 	r.Start = p.start.UTC()
 	r.Partial = isPartial
@@ -159,16 +161,19 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timelin
 	r.Timeline = responseTimes.intervals(took)
 	r.late = p.late.Load()
 	r.sent = all.decided
+
 	// Report a stall only if it is more than ten times the 10th percentile latency.
 	if s := responseTimes.stall.Load(); s != nil && s.Seconds*1e6 > 10*float64(all.times.ValueAtQuantile(10)) {
 		r.Stall = s
 	}
+
 	for _, part := range parts {
 		// Count one query for each list request. Only list operations have a time-to-first-result histogram.
 		if part.first != nil {
 			r.sent += part.requests
 		}
 	}
+
 	if len(parts) > 1 {
 		for _, part := range parts {
 			result := part.result(l.Callers, took)
@@ -176,6 +181,7 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timelin
 			r.parts = append(r.parts, result)
 		}
 	}
+
 	if l.Rate > 0 {
 		r.Offered = l.Rate
 		r.Unsent = unsent

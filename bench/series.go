@@ -192,10 +192,12 @@ func (s *Series) summarize() {
 	s.Costs = sumCosts(s.Rounds)
 	s.PerSecond = medianOf(func(r *Result) float64 { return r.PerSecond })
 	s.ItemsPerSecond = medianOf(func(r *Result) float64 { return r.ItemsPerSecond })
+
 	times, first := s.histograms()
 	all := latencyOf(times)
 	s.P50, s.P90, s.P99, s.P999, s.Max = float64(all.P50), float64(all.P90), float64(all.P99), float64(all.P999), float64(all.Max)
 	s.FirstP50, s.FirstP99 = float64(first.ValueAtQuantile(50)), float64(first.ValueAtQuantile(99))
+
 	s.AllowedShare = medianOf(func(r *Result) float64 { return r.AllowedShare })
 	s.GeneratorCores = medianOf(func(r *Result) float64 { return r.GeneratorCores })
 	s.MachineBusy = medianOf(func(r *Result) float64 { return r.MachineBusy })
@@ -207,6 +209,7 @@ func (s *Series) summarize() {
 		s.Unsent += r.Unsent
 		s.Behind = s.Behind || r.Behind
 	}
+
 	for i := range s.Rounds[0].parts {
 		part := Series{}
 		for _, r := range s.Rounds {

@@ -94,12 +94,14 @@ func (c *streamCaller) runStream(ctx context.Context, p *schedule) error {
 			c.free <- i
 		}
 	}
+
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stream, err := c.open(ctx)
 	if err != nil {
 		return err
 	}
+
 	var receiver sync.WaitGroup
 	var failed error
 	receiver.Go(func() {
@@ -108,6 +110,7 @@ func (c *streamCaller) runStream(ctx context.Context, p *schedule) error {
 			cancel(failed) // the sender may be waiting for a slot
 		}
 	})
+
 	for _, message := range unanswered {
 		_ = stream.Send(message) // c.receive reports the stream's error
 	}

@@ -82,6 +82,7 @@ func (t Tenant) RequireWritable(ctx context.Context) error {
 	if err := t.RequireLoaded(ctx); err != nil {
 		return err
 	}
+
 	seed := maphash.MakeSeed()
 	generated := make([]uint64, 0, t.Population.Size())
 	for generatedTuple := range t.Population.Tuples() {
@@ -95,6 +96,7 @@ func (t Tenant) RequireWritable(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the tuples: %w", err)
 	}
+
 	var otherData error
 	err = receiveWhile(stream, func(m *pb.ExportResponse) bool {
 		for _, stored := range m.GetTuples() {

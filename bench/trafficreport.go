@@ -44,6 +44,7 @@ func (r *Report) AddTraffic(ctx context.Context, load *Load) {
 	if t == nil {
 		return
 	}
+
 	t.explainCached(ctx, load)
 	r.Traffic = &Traffic{
 		Queries:   len(t.queries),
@@ -64,6 +65,7 @@ func (r *Report) AddTraffic(ctx context.Context, load *Load) {
 			r.Traffic.UnknownReads++
 		}
 	}
+
 	for _, s := range r.Series {
 		for i, c := range s.Costs {
 			sum := totals[c.Permission]

@@ -84,6 +84,7 @@ func (b *Batch) Check(qs []graph.Query, out []BatchItemResult) {
 				qs[i].Limits = b.checker.limits
 			}
 		}
+
 		b.used = max(b.used, n)
 		b.graph.ResolveAll(b.ctx, b.view, qs[:n], b.resolved[:n], errs[:n])
 		for i := range n {
@@ -92,6 +93,7 @@ func (b *Batch) Check(qs []graph.Query, out []BatchItemResult) {
 				out[i].Err = b.decide(&b.resolved[i], &out[i].Result)
 			}
 		}
+
 		qs, out = qs[n:], out[n:]
 	}
 }
@@ -103,21 +105,25 @@ func (b *Batch) decide(r *graph.Resolved, out *graph.Result) error {
 	if b.checker.cache != nil && r.IsStored() {
 		cache = b
 	}
+
 	if cache != nil && b.graph.WasExpensive(r.Program) {
 		if a, ok := b.Find(b.wholeCheck()); ok {
 			*out = a
 			return nil
 		}
 	}
+
 	waiter, _ := r.Scheduler.(Waiter)
 	for waits := 0; ; waits++ {
 		if waits == maxWaits {
 			waiter = nil
 		}
+
 		b.coalescing = coalescing{waiter: waiter}
 		err := b.walks.Check(b.ctx, b.graph, &b.view, r, cache, out)
 		b.cost.steps += uint64(out.Steps)
 		b.cost.reads += uint64(out.Reads)
+
 		if b.led != nil {
 			if err == nil {
 				b.led.result = *out
@@ -125,6 +131,7 @@ func (b *Batch) decide(r *graph.Resolved, out *graph.Result) error {
 			}
 			b.endFlight()
 		}
+
 		if b.awaited == nil {
 			b.cost.walks++
 			return err

@@ -26,6 +26,7 @@ definition doc {
 	relation other: user
 	permission view = (owner->deputy + folder->viewer + source.all(member)) - (banned + owner)
 }`
+
 	// Each case lists writes, and says whether the cached result survives them.
 	for writes, isHit := range map[string]bool{
 		"doc:a#other@user:ann":                                true,
@@ -58,6 +59,7 @@ definition doc {
 					"group:core#member@user:ann", "doc:b#banned@user:*", "doc:b#other@user:cid",
 					"doc:a#folder@folder:expired[expiration:2020-01-01T00:00:00Z]", `doc:a#folder@folder:caveated[over:{"age":1}]`)
 				w.many(padding, "doc:a#folder@folder:f%d", "folder:f#viewer@group:g%d#member", "group:h%d#member@user:ann")
+
 				q := w.query("doc:a#view@user:ann")
 				q.Subjects = append(q.Subjects, w.query("doc:a#view@user:cid").Subjects...)
 				w.expect(q, 0, graph.Allowed, false)
@@ -94,6 +96,7 @@ definition doc {
 	relation rival: group#member
 	permission view = (viewer - rival->lead) - (banned + rival)
 }`
+
 	for writes, isHit := range map[string]bool{
 		"doc:a#banned@group:ops#member":     true,
 		"group:eng#member@group:ops#member": true,
@@ -117,6 +120,7 @@ definition doc {
 				w.writeEach(`doc:a#viewer@group:eng#member group:eng#member@group:core#member group:core#member@team:t#member
 					team:t#member@user:ann group:public#member@team:all#member team:all#member@user:* group:ops#lead@user:ann`)
 				w.many(teams, "team:t%d#member@user:ann")
+
 				q := w.query("doc:a#view@user:ann")
 				w.expect(q, 0, graph.Allowed, false)
 				w.writeEach(writes)

@@ -79,6 +79,7 @@ func (b *Batch) joinFlight(k *key) {
 		}
 	}
 	c.flightsMu.Unlock()
+
 	if newest != nil {
 		if ok, _ := b.graph.IsUnchanged(&b.view, newest.revision, k.Subcheck, k.subjects, maxBudget); ok {
 			b.awaited = newest
@@ -86,6 +87,7 @@ func (b *Batch) joinFlight(k *key) {
 		}
 	}
 
+	// Look again, because another check may have started a flight while the mutex was unlocked.
 	c.flightsMu.Lock()
 	defer c.flightsMu.Unlock()
 	for _, f := range c.flights[k.hash] {
@@ -94,6 +96,7 @@ func (b *Batch) joinFlight(k *key) {
 			return
 		}
 	}
+
 	// The key refers to the query's subjects. That is safe, because only registered flights are compared.
 	b.led = &flight{key: *k, revision: b.view.Revision(), done: make(chan struct{})}
 	c.flights[k.hash] = append(c.flights[k.hash], b.led)

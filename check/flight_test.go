@@ -104,6 +104,7 @@ func TestFlight(t *testing.T) {
 	age := func(years float64) func(*graph.Query) {
 		return func(q *graph.Query) { q.Context = map[string]any{"age": years} }
 	}
+
 	for name, test := range map[string]func(*testing.T, *world){
 		"equal checks share one walk, also across an unrelated write": func(t *testing.T, w *world) {
 			leader, first := w.start(), w.start()
@@ -168,6 +169,7 @@ func TestFlight(t *testing.T) {
 			age(21)(&qs[1])
 			go w.batch(w.graph, w.view(0), qs...)
 			synctest.Wait()
+
 			pauses = 0
 			first.finish()
 			second.finish()

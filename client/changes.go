@@ -64,6 +64,7 @@ func (c *Client) ReadChanges(ctx context.Context, r ReadChangesRequest) iter.Seq
 			request := &pb.ReadChangesRequest{Tenant: c.tenant(r.Tenant), StartToken: resumeToken, EndToken: r.EndToken, Filter: optionalFilterMessage(r.Filter)}
 			return pb.NewTupleServiceClient(conn).ReadChanges(ctx, request)
 		}
+
 		stream.Handle = func(m *pb.ReadChangesResponse) error {
 			for _, d := range m.GetChanges() {
 				part.Differences = append(part.Differences, Difference{Before: tuplepb.From(d.GetBefore()), After: tuplepb.From(d.GetAfter())})
@@ -73,6 +74,7 @@ func (c *Client) ReadChanges(ctx context.Context, r ReadChangesRequest) iter.Seq
 			if part.ConsistencyToken == "" {
 				return nil
 			}
+
 			if !yield(part, nil) {
 				return failover.ErrStop
 			}
@@ -80,6 +82,7 @@ func (c *Client) ReadChanges(ctx context.Context, r ReadChangesRequest) iter.Seq
 			part = ChangesPart{}
 			return nil
 		}
+
 		if err := runStream(ctx, c, r.Tenant, stream, failover.Policy{}); err != nil {
 			yield(ChangesPart{}, err)
 		}

@@ -189,6 +189,7 @@ func (c *Client) BatchCheck(ctx context.Context, checks []Check) (BatchCheckResp
 	if err != nil || len(requests) == 0 {
 		return BatchCheckResponse{}, err
 	}
+
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	send := func(request *pb.BatchCheckRequest, offset int, consistency Consistency) (BatchCheckResponse, error) {
@@ -199,6 +200,7 @@ func (c *Client) BatchCheck(ctx context.Context, checks []Check) (BatchCheckResp
 		}
 		return batchFrom(reply.(*pb.BatchCheckResponse), offset, len(request.GetItems()))
 	}
+
 	var batch BatchCheckResponse
 	err = c.withWriteToken(checks[0].Tenant, checks[0].Consistency, func(consistency Consistency) (_ string, err error) {
 		batch, err = send(requests[0], 0, consistency)
@@ -207,6 +209,8 @@ func (c *Client) BatchCheck(ctx context.Context, checks []Check) (BatchCheckResp
 	if err != nil {
 		return BatchCheckResponse{}, err
 	}
+
+	// The remaining requests run at the revision of the first one.
 	for _, request := range requests[1:] {
 		more, err := send(request, len(batch.Results), Exactly(batch.ConsistencyToken))
 		if err != nil {
@@ -225,6 +229,7 @@ func (c *Client) splitBatch(checks []Check) (requests []*pb.BatchCheckRequest, e
 			return nil, InternalOf(c).MixedBatchError(i)
 		}
 	}
+
 	items := make([]*pb.BatchCheckItem, len(checks))
 	start, size := 0, 0
 	for i := range checks {
@@ -239,6 +244,7 @@ func (c *Client) splitBatch(checks []Check) (requests []*pb.BatchCheckRequest, e
 			Subject:     tuplepb.Subject(check.Subject),
 			ContextJson: contextJSON,
 		}
+
 		size += items[i].SizeVT()
 		isFull := i+1-start == maxBatchChecks || size >= maxBatchBytes
 		if isFull || i+1 == len(checks) || !(Internal{}).HaveSameContextualTuples(check, &checks[i+1]) {

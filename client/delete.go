@@ -75,6 +75,7 @@ func (c *Client) DeleteMatching(ctx context.Context, r DeleteMatchingRequest) (D
 		request := &pb.DeleteMatchingRequest{Tenant: tenant, Filter: filterMessage(r.Filter), Limit: r.Limit, AllowBroadFilter: r.AllowBroadFilter}
 		return pb.NewTupleServiceClient(conn).DeleteMatching(ctx, request)
 	}
+
 	stream.Handle = func(m *pb.DeleteMatchingResponse) error {
 		result.DeletedCount = m.GetDeletedCount()
 		result.Complete = m.GetComplete()
@@ -83,6 +84,7 @@ func (c *Client) DeleteMatching(ctx context.Context, r DeleteMatchingRequest) (D
 		if len(result.UnsafeRelations) == 0 {
 			result.UnsafeRelations = m.GetUnsafeRelations()
 		}
+
 		if m.GetConsistencyToken() != "" {
 			result.ConsistencyToken = m.GetConsistencyToken()
 			c.recordWrite(tenant, result.ConsistencyToken)
@@ -92,6 +94,7 @@ func (c *Client) DeleteMatching(ctx context.Context, r DeleteMatchingRequest) (D
 		}
 		return nil
 	}
+
 	err := runDeletion(ctx, c, tenant, stream)
 	switch {
 	case err != nil && result.DeletedCount > 0 && ReasonOf(err) != ReasonUnknownOutcome:

@@ -74,6 +74,7 @@ func (c *Client) DeleteObject(ctx context.Context, r DeleteObjectRequest) (Delet
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteObjectResponse], error) {
 		return pb.NewTupleServiceClient(conn).DeleteObject(ctx, request)
 	}
+
 	stream.Handle = func(part *pb.DeleteObjectResponse) error {
 		for _, t := range part.GetDeletedTuples() {
 			result.DeletedTuples = append(result.DeletedTuples, tuplepb.From(t))
@@ -84,6 +85,7 @@ func (c *Client) DeleteObject(ctx context.Context, r DeleteObjectRequest) (Delet
 		result.StartToken, result.ConsistencyToken = part.GetStartToken(), part.GetConsistencyToken()
 		return nil
 	}
+
 	if err := runDeletion(ctx, c, request.Tenant, stream); err != nil {
 		return DeleteObjectResult{}, err
 	}
@@ -93,6 +95,7 @@ func (c *Client) DeleteObject(ctx context.Context, r DeleteObjectRequest) (Delet
 	case result.ConsistencyToken == "":
 		return DeleteObjectResult{}, unknownDeletion(deletionEndedEarly())
 	}
+
 	c.recordWrite(request.Tenant, result.ConsistencyToken)
 	return result, nil
 }

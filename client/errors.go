@@ -105,11 +105,13 @@ func errorOf(addr string, err error) *Error {
 		copied.Addr = cmp.Or(copied.Addr, addr)
 		return &copied
 	}
+
 	st, ok := status.FromError(err)
 	if !ok {
 		st = status.FromContextError(err)
 	}
 	e := &Error{Code: st.Code(), Message: st.Message(), Fix: failover.ProxyFix(err), Addr: addr, Cause: st.Err()}
+
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
@@ -126,6 +128,7 @@ func errorOf(addr string, err error) *Error {
 			e.RetryDelay = d.GetRetryDelay().AsDuration()
 		}
 	}
+
 	if e.Fix != "" {
 		e.Message = strings.TrimSuffix(e.Message, ": "+e.Fix)
 	}

@@ -182,6 +182,7 @@ func TestClient_LeavesServersThatHangPastTheDeadline(t *testing.T) {
 		}
 		return err
 	}
+
 	for name, c := range map[string]struct {
 		hanging   int
 		deadline  time.Duration
@@ -207,12 +208,14 @@ func TestClient_LeavesServersThatHangPastTheDeadline(t *testing.T) {
 				good := &fake{check: allow, list: func(_ *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 					return s.Send(&pb.ListObjectsResponse{ConsistencyToken: "t"})
 				}}
+
 				for range c.hanging {
 					c.config.Addrs = append(c.config.Addrs, hang.serve(t))
 				}
 				c.config.Addrs = append(c.config.Addrs, good.serve(t))
 				client := dial(t, c.config).startAt(0)
 				awaitReady(t, client)
+
 				failed := 0
 				for range 50 {
 					if c.call(client, within(t, c.deadline)) != nil {

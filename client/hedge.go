@@ -118,6 +118,7 @@ func (h *hedge) run() {
 		h.mu.Unlock()
 		return
 	}
+
 	ctx, cancel := context.WithCancel(h.call.ctx)
 	h.secondStarted = true
 	h.done = make(chan struct{})
@@ -126,6 +127,7 @@ func (h *hedge) run() {
 	h.mu.Unlock()
 	defer c.hedgesInFlight.Add(-1)
 	defer cancel()
+
 	var reply proto.Message
 	other := call.other
 	send := func(ctx context.Context) error {
@@ -140,6 +142,7 @@ func (h *hedge) run() {
 		}
 		return expensiveItem(reply)
 	}
+
 	err := c.secondAttempt(ctx, call.server, send)
 	// If the second server is unavailable, try the remaining servers now. The caller's retry loop cannot do
 	// it, because the first attempt may hang until the deadline.
@@ -149,6 +152,7 @@ func (h *hedge) run() {
 			err = c.secondAttempt(ctx, call.server, send)
 		}
 	}
+
 	h.mu.Lock()
 	h.responder = other
 	h.reply = reply
@@ -156,6 +160,7 @@ func (h *hedge) run() {
 	close(h.done)
 	firstEnded := h.firstEnded
 	h.mu.Unlock()
+
 	if !firstEnded && err == nil {
 		call.cancel()
 	}
@@ -211,17 +216,20 @@ func (h *hedge) result(err error, attempts *failover.Call) (proto.Message, *fail
 	if !started {
 		return call.out, call.server, err
 	}
+
 	if err == nil || !failover.IsTemporary(err) {
 		h.cancel()
 		// Wait for the second attempt to stop, because the caller may reuse the request message.
 		<-h.done
 		return call.out, call.server, err
 	}
+
 	<-h.done
 	if isExpensive(h.err) {
 		// Do not mark the other server as tried, because it can still serve the read without cheapOnlyHeader.
 		return call.out, call.server, err
 	}
+
 	attempts.MarkTried(call.other)
 	attempts.MarkTried(h.responder)
 	if h.err != nil {
@@ -231,6 +239,7 @@ func (h *hedge) result(err error, attempts *failover.Call) (proto.Message, *fail
 		h.client.pool.RecordRead(call.ctx, call.server, false)
 		return h.reply, h.responder, h.err
 	}
+
 	// The second server responded first, although its attempt started later.
 	h.client.pool.RecordSlow(call.server)
 	return h.reply, h.responder, nil

@@ -23,6 +23,7 @@ func (im *importer) exchange(stream importStream, watchdog *failover.Watchdog) e
 	// isClosed is true once the server has been told that there are no more batches. isComplete is true if
 	// the server's latest response marks the import as complete.
 	isClosed, isComplete := false, false
+
 	for {
 		// Ignore the errors of Send and CloseSend, because Recv returns the underlying error.
 		for im.sent < min(len(im.window), im.maxInFlight()) {
@@ -30,6 +31,7 @@ func (im *importer) exchange(stream importStream, watchdog *failover.Watchdog) e
 			_ = stream.Send(&pb.ImportRequest{Part: &pb.ImportRequest_Batch{Batch: im.window[im.sent]}})
 			im.sent++
 		}
+
 		// When the input has ended, report its error or close the stream.
 		switch inputErr := im.input.failure(); {
 		case inputErr != nil && len(im.window) == 0:
@@ -39,12 +41,14 @@ func (im *importer) exchange(stream importStream, watchdog *failover.Watchdog) e
 			im.hasSentEnd = true
 			_ = stream.CloseSend()
 		}
+
 		// Time out only while a response is expected. Waiting for the input may take arbitrarily long.
 		if len(im.window) > 0 || isClosed {
 			watchdog.Start(timeout)
 		} else {
 			watchdog.Pause()
 		}
+
 		select {
 		case batch, ok := <-im.nextBatch():
 			im.input.hasEnded = !ok

@@ -184,6 +184,7 @@ func (in Internal) ListObjects(ctx context.Context, r ObjectQuery, info *PageInf
 	if err != nil {
 		return errorSeq[ListResult](err)
 	}
+
 	return list(ctx, c, listStream[pb.ListObjectsResponse, ListResult]{
 		tenant:      r.Tenant,
 		consistency: r.Consistency,
@@ -248,6 +249,7 @@ func (in Internal) ListSubjects(ctx context.Context, r SubjectQuery, info *PageI
 	if err != nil {
 		return errorSeq[ListResult](err)
 	}
+
 	return list(ctx, c, listStream[pb.ListSubjectsResponse, ListResult]{
 		tenant:      r.Tenant,
 		consistency: r.Consistency,
@@ -333,11 +335,13 @@ func (in Internal) ReadTuples(ctx context.Context, r ReadTuplesRequest, info *Pa
 	if err := cmp.Or(rejectEmpty("IDs", r.IDs), rejectEmpty("SubjectIDs", r.SubjectIDs), rejectEmpty("Relations", r.Relations)); err != nil {
 		return errorSeq[tuple.Tuple](err)
 	}
+
 	filter := filterMessage(r.Filter)
 	filter.Ids, filter.Relations = r.IDs, r.Relations
 	if len(r.SubjectIDs) > 0 {
 		filter.Subject = &pb.SubjectFilter{Type: r.Filter.SubjectType, Id: r.Filter.SubjectID, Relation: r.Filter.SubjectRelation, Ids: r.SubjectIDs}
 	}
+
 	return list(ctx, c, listStream[pb.ReadResponse, tuple.Tuple]{
 		tenant:      r.Tenant,
 		consistency: r.Consistency,
@@ -443,6 +447,7 @@ func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq
 		// The cursor determines the view.
 		l.consistency = Any()
 	}
+
 	return func(yield func(T, error) bool) {
 		// lateErr holds an error that occurred after the first message. Such an error is kept from withProbe,
 		// because a retry would restart the list and yield duplicates.
@@ -460,6 +465,7 @@ func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq
 			_, err := silent.run(ctx, c, consistency, func(T, error) bool { return false })
 			return silent.page.ConsistencyToken, err
 		}
+
 		err := c.withProbe(l.tenant, l.consistency, probe, func(consistency Consistency) (string, error) {
 			started, err := l.run(ctx, c, consistency, yield)
 			if started {
@@ -483,9 +489,11 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		return l.open(ctx, conn, position)
 	}
+
 	// Each stream counts only its own omitted results, so keep a running total across reconnects.
 	var earlier, last PageInfo
 	stream.OnError = func(*failover.Server, error, bool) { earlier = last }
+
 	stream.Handle = func(message *R) error {
 		started = true
 		count, page := l.read(message)
@@ -493,6 +501,7 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 		if l.page != nil {
 			*l.page = last
 		}
+
 		var result, none T
 		for i := range count {
 			if err := l.result(message, i, &result); err != nil {
@@ -503,6 +512,7 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 				return failover.ErrStop
 			}
 		}
+
 		remaining -= count
 		position = listPosition{cursor: page.Cursor, limit: uint32(min(max(remaining, 0), math.MaxInt32))}
 		reachedLimit := l.limit > 0 && remaining <= 0
@@ -511,6 +521,7 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 		}
 		return nil
 	}
+
 	var policy failover.Policy
 	if l.isQuery {
 		policy = c.queryPolicy(consistency)

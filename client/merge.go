@@ -70,6 +70,7 @@ func (c *Client) checkMerged(ctx context.Context, r *Check, key batchKey, contex
 		defer c.batcher.callEnded(queue)
 		return c.checkUnbatched(ctx, r, key.consistency)
 	}
+
 	// A batch ignores the deadlines of its individual checks, so an unresponsive edge could use up all of
 	// this check's time. If the deadline is close, wait only half of the remaining time, and then send the
 	// check alone.
@@ -87,6 +88,7 @@ func (c *Client) checkMerged(ctx context.Context, r *Check, key batchKey, contex
 	if b.err == nil && b.results[i].Decision != NoDecision {
 		return b.results[i], nil
 	}
+
 	// The time spent in the batch counts against Config.Timeout.
 	if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 		var cancel context.CancelFunc

@@ -45,6 +45,7 @@ func (c *Client) ListPermissionsPage(ctx context.Context, r PermissionQuery) (Li
 	if err != nil {
 		return ListPage{}, err
 	}
+
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var page ListPage
@@ -63,6 +64,7 @@ func (c *Client) ListPermissionsPage(ctx context.Context, r PermissionQuery) (Li
 		if err != nil {
 			return "", err
 		}
+
 		response := reply.(*pb.ListPermissionsResponse)
 		page = ListPage{PageInfo: pageFrom(response, "")}
 		for _, p := range response.GetPermissions() {

@@ -112,11 +112,13 @@ func (in Internal) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[
 		if r.Interrupted != nil {
 			stream.OnError = func(s *failover.Server, err error, _ bool) { r.Interrupted(errorOf(s.Addr, err)) }
 		}
+
 		stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[internalpb.ReplicateResponse], error) {
 			opened, err := internalpb.NewReplicationServiceClient(conn).Replicate(ctx)
 			if err != nil {
 				return nil, err
 			}
+
 			entry = nil
 			pings = &pinger{}
 			// If Send fails, the next Recv returns the error.
@@ -124,6 +126,7 @@ func (in Internal) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[
 			go pings.send(ctx, opened, min(cmp.Or(r.MaxAge, defaultMaxAge)/pingsPerMaxAge, maxPingInterval))
 			return replicationStream{opened}, nil
 		}
+
 		stream.Handle = func(m *internalpb.ReplicateResponse) error {
 			part := ReplicateMessage{Token: m.GetConsistencyToken()}
 			if s := m.GetSnapshot(); s != nil {
@@ -136,6 +139,7 @@ func (in Internal) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[
 					start.ObjectTypes = s.GetObjectTypes()
 				}
 			}
+
 			for _, r := range m.GetRevisions() {
 				entry = append(entry, r.GetEntry()...)
 				if r.GetComplete() {
@@ -143,6 +147,7 @@ func (in Internal) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[
 					entry = nil
 				}
 			}
+
 			if m.TupleCount != nil {
 				part.Counted = true
 				part.Tuples = int64(m.GetTupleCount())
@@ -155,6 +160,7 @@ func (in Internal) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[
 					part.Syncs = append(part.Syncs, ReplicatedSync{Name: s.GetName(), Age: s.GetAge().AsDuration(), MaxAge: s.GetMaxAge().AsDuration(), Shapes: s.GetShapes()})
 				}
 			}
+
 			if part.Token != "" {
 				start.StartToken = part.Token
 			}
@@ -163,6 +169,7 @@ func (in Internal) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[
 			}
 			return nil
 		}
+
 		if err := runStream(ctx, c, r.Tenant, stream, failover.Policy{Endless: true}); err != nil {
 			yield(ReplicateMessage{}, err)
 		}

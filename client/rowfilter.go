@@ -308,10 +308,12 @@ func CheckPage[Row any](ctx context.Context, f *RowFilter, rows []Row, id func(R
 	if !f.isInitialized() {
 		return nil, errNoFilter
 	}
+
 	r := f.request
 	if r.Consistency.mode != latest {
 		r.Consistency = AtLeast(f.ConsistencyToken)
 	}
+
 	checks := make([]Check, 0, len(rows))
 	checked := make([]Row, 0, len(rows))
 	for _, row := range rows {
@@ -329,10 +331,12 @@ func CheckPage[Row any](ctx context.Context, f *RowFilter, rows []Row, id func(R
 			})
 		}
 	}
+
 	batch, err := f.checker.BatchCheck(ctx, checks)
 	if err != nil {
 		return nil, fmt.Errorf("check rows: %w", err)
 	}
+
 	allowed := checked[:0]
 	for i, result := range batch.Results {
 		if result.Err != nil {

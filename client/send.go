@@ -119,6 +119,7 @@ func (c *Client) sendAttempt(ctx context.Context, call *failover.Call, first *fa
 	if first.IsEdge() {
 		options = withoutCredentials(options)
 	}
+
 	var mayHaveApplied atomic.Bool
 	defer func() { u.mayHaveApplied = u.mayHaveApplied || mayHaveApplied.Load() }()
 	invoke := func(ctx context.Context, s *failover.Server, reply any) error {
@@ -132,10 +133,12 @@ func (c *Client) sendAttempt(ctx context.Context, call *failover.Call, first *fa
 		}
 		return err
 	}
+
 	out, isMessage := u.reply.(proto.Message)
 	if !isMessage || !u.mayOverlap(ctx) || slices.ContainsFunc(options, storesResult) {
 		return first, invoke(ctx, first, u.reply)
 	}
+
 	replyType := out.ProtoReflect().Type()
 	reply, s, err := failover.Hedge(ctx, call, first, timeout, func(ctx context.Context, s *failover.Server) (proto.Message, error) {
 		reply := out

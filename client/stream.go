@@ -65,6 +65,7 @@ func (st *Stream[C, Q, R]) Run(ctx context.Context, c *Client) error {
 	stream := failover.Stream[R]{Handle: st.Handle, IdleTimeout: cmp.Or(st.IdleTimeout, c.config.Timeout)}
 	stream.IsReadOnly = st.Kind != Endless && failover.IsReadOnly(reflect.TypeFor[Q]().Name())
 	stream.IsChange = st.Kind != Endless && !stream.IsReadOnly
+
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		request := st.NextRequest()
 		if request == nil {
@@ -72,6 +73,7 @@ func (st *Stream[C, Q, R]) Run(ctx context.Context, c *Client) error {
 		}
 		return st.Method(st.Stub(conn), c.headers.forRequest(ctx, request), request, st.CallOptions...)
 	}
+
 	stream.OnError = func(s *failover.Server, err error, received bool) {
 		switch {
 		case st.Kind == Unrepeatable && received:
@@ -84,6 +86,7 @@ func (st *Stream[C, Q, R]) Run(ctx context.Context, c *Client) error {
 			st.OnDisconnect(errorOf(s.Addr, err))
 		}
 	}
+
 	s, err := stream.Run(ctx, &call)
 	if err != nil && failover.Status(err) == nil {
 		// The error is not a gRPC error, so it must have come from Handle.

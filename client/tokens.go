@@ -102,6 +102,7 @@ func (c *Client) withProbe(tenant string, requested Consistency, probe, read rea
 		_, err := read(requested)
 		return err
 	}
+
 	tenant = c.tenant(tenant)
 	for unconfirmed := 0; ; requested = Latest() {
 		token, isNewest := c.tokens.at(tenant, unconfirmed)
@@ -118,6 +119,7 @@ func (c *Client) withProbe(tenant string, requested Consistency, probe, read rea
 			// lost writes.
 			responseToken, err = probe(Consistency{mode: atLeast, token: token, skipsEdge: true})
 		}
+
 		switch ReasonOf(err) {
 		case ReasonClusterRestored, ReasonClusterMismatch, ReasonConsistencyTokenInFuture:
 			if c.tokens.remove(tenant, token) {

@@ -68,6 +68,7 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 			yield(Revision{}, err)
 			return
 		}
+
 		resumeToken := r.StartToken
 		// part collects the current revision, which may span several messages. Only the last message has a
 		// token.
@@ -79,16 +80,19 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 			IdleTimeout:  cmp.Or(r.IdleTimeout, watchIdleTimeout),
 			OnDisconnect: r.OnDisconnect,
 		}
+
 		stream.NextRequest = func() *pb.WatchRequest {
 			// A resumed stream sends an incomplete revision again from its beginning.
 			part = Revision{}
 			return &pb.WatchRequest{Tenant: c.tenant(r.Tenant), StartToken: resumeToken, ObjectTypes: r.ObjectTypes, Filter: optionalFilterMessage(r.Filter)}
 		}
+
 		stream.Handle = func(m *pb.WatchResponse) error {
 			part.add(m)
 			if part.ConsistencyToken == "" {
 				return nil
 			}
+
 			resumeToken = part.ConsistencyToken
 			whole := part
 			part = Revision{}
@@ -100,6 +104,7 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 			}
 			return nil
 		}
+
 		if err := stream.Run(ctx, c); err != nil {
 			yield(Revision{}, err)
 		}

@@ -168,6 +168,7 @@ func (in Internal) Write(ctx context.Context, r WriteRequest, updates []*pb.Upda
 	if len(updates) == 0 && len(message.GetPreconditions()) == 0 && r.SyncFence == (SyncFence{}) {
 		return WriteResult{}, nil
 	}
+
 	reply := new(pb.WriteResponse)
 	call := &unaryCall{method: pb.TupleService_Write_FullMethodName, request: message, reply: reply}
 	err = c.send(ctx, call, staticMethod...)
@@ -177,6 +178,7 @@ func (in Internal) Write(ctx context.Context, r WriteRequest, updates []*pb.Upda
 		message.RequestId = newRequestID(c.clock.Now())
 		err = c.send(ctx, call, staticMethod...)
 	}
+
 	if err != nil {
 		// An earlier attempt may have succeeded. So report an unknown outcome, unless the error proves that
 		// the server looked up the request ID and found no earlier write.
@@ -185,6 +187,7 @@ func (in Internal) Write(ctx context.Context, r WriteRequest, updates []*pb.Upda
 		}
 		return WriteResult{}, err
 	}
+
 	c.recordWrite(message.GetTenant(), reply.GetConsistencyToken())
 	n := reply.GetCounts()
 	return WriteResult{
@@ -203,9 +206,11 @@ func (c *Client) writeMessage(r *WriteRequest, updates []*pb.Update) (*pb.WriteR
 	); err != nil {
 		return nil, err
 	}
+
 	m := &pb.WriteRequest{Tenant: c.tenant(r.Tenant), RequestId: r.RequestID, MetadataJson: r.MetadataJSON, Updates: updates}
 	m.AllowOlderModels = r.AllowOlderModels
 	m.AllowEpochExpiry = r.AllowEpochExpiry
+
 	for _, f := range r.IfExists {
 		m.Preconditions = append(m.Preconditions, &pb.Precondition{Condition: &pb.Precondition_TuplesExist{TuplesExist: filterMessage(f)}})
 	}
@@ -223,6 +228,7 @@ func (c *Client) writeMessage(r *WriteRequest, updates []*pb.Update) (*pb.WriteR
 		}
 		m.Preconditions = append(m.Preconditions, &pb.Precondition{Condition: &pb.Precondition_Allowed_{Allowed: allowed}})
 	}
+
 	if r.SyncFence != (SyncFence{}) {
 		m.SyncFence = &pb.SyncFence{Name: r.SyncFence.Name, RegistrationId: r.SyncFence.RegistrationID, Sequence: r.SyncFence.Sequence}
 	}

@@ -48,6 +48,7 @@ func (vf *verifier) pollVoters(r *hashRound) tally {
 	voters := vf.transport.Voters()
 	ctx, cancel := context.WithTimeout(r.ctx, DefaultVerifyInterval)
 	defer cancel()
+
 	t := tally{voters: len(voters), byHash: map[StateHash][]string{}}
 	var mu sync.Mutex // guards t.byHash
 	vf.forEachMember(voters, func(i int, p Peer) {
@@ -55,6 +56,7 @@ func (vf *verifier) pollVoters(r *hashRound) tally {
 		if err != nil || report.Problem != "" || report.Version != vf.cfg.Version {
 			return
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		t.byHash[report.Hash] = append(t.byHash[report.Hash], string(voters[i].ID))

@@ -103,6 +103,7 @@ func (n *Node) backfillAudit() {
 	case <-n.ctx.Done():
 		return
 	}
+
 	ctx := n.ctx
 	var retry <-chan time.Time
 	for {
@@ -112,6 +113,7 @@ func (n *Node) backfillAudit() {
 		case <-n.ctx.Done():
 			return
 		}
+
 		var members []audit.Reader
 		for _, m := range n.otherMembers() {
 			members = append(members, n.auditOf(m, false, backfillTimeout))

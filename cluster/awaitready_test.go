@@ -25,10 +25,12 @@ func TestAwaitReady_LogsTheReason(t *testing.T) {
 			}
 			out.reset()
 		}
+
 		cfg := l.config("n1", "n1", "n2")
 		cfg.BootstrapExpect = 2
 		start(cfg)
 		said("n2: no link")
+
 		other := l.config("n2", "n1", "n2")
 		other.BootstrapExpect = 3
 		start(other)
@@ -45,11 +47,13 @@ func TestAwaitReady_LogsTheReason(t *testing.T) {
 		for _, id := range ids {
 			l.kill(id)
 		}
+
 		n := start(cfgs["n1"])
 		said("the cluster has no leader: node n2 does not answer, node n3 does not answer")
 		if s := n.Status(); s.ClusterID != cluster || s.LastLogIndex == 0 {
 			t.Errorf("it seems to have lost its data: %+v", s)
 		}
+
 		cfg = cfgs["n2"]
 		cfg.Disk = labDisk()
 		start(cfg)

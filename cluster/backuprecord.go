@@ -25,6 +25,7 @@ func (n *Node) SwapBackupRecord(ctx context.Context, old, value []byte) (bool, e
 	if err := n.proposer.ensureSystemTenant(ctx); err != nil {
 		return false, err
 	}
+
 	out, err := n.Propose(ctx, store.Command{
 		Kind:          store.KindWrite,
 		Tenant:        systemTenant,
@@ -35,6 +36,7 @@ func (n *Node) SwapBackupRecord(ctx context.Context, old, value []byte) (bool, e
 	if err != nil && !errors.Is(err, ErrUnknownOutcome) {
 		return false, err
 	}
+
 	if err == nil {
 		if err := n.Wait(ctx, out.Revision); err != nil {
 			return false, err

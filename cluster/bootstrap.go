@@ -77,6 +77,7 @@ func (j *joiner) promise(ctx context.Context, p BootstrapPlan) error {
 	if err := j.checkBootstrap(ctx); err != nil {
 		return &RejectedError{joinRejected, fmt.Sprintf("node %s does not bootstrap an empty cluster", j.cfg.NodeID), "see its log"}
 	}
+
 	return j.disk.Identity.Change(func(id *disk.Identity) error {
 		switch {
 		case !slices.ContainsFunc(p.InitialMembers, func(f InitialMember) bool { return f.ID == id.NodeID && f.Disk == id.DiskID }):
@@ -120,6 +121,7 @@ func (j *joiner) planBootstrap(infos []NodeInfo, promised *BootstrapPlan) *Boots
 	if len(candidates) < j.cfg.BootstrapExpect {
 		return nil
 	}
+
 	slices.SortFunc(candidates, func(a, b InitialMember) int { return strings.Compare(a.ID, b.ID) })
 	p := &BootstrapPlan{Cluster: uuid.NewString(), Ballot: 1, InitialMembers: slices.Clone(candidates[:j.cfg.BootstrapExpect])}
 	if promised != nil {
@@ -148,6 +150,7 @@ func (j *joiner) bootstrapStep(ctx context.Context, infos []NodeInfo) error {
 		return fmt.Errorf("found %d nodes to bootstrap a cluster of %d; the limit is %d, otherwise two clusters could be bootstrapped; "+
 			"use fewer --join addresses or a larger --bootstrap-expect", len(infos)+1, j.cfg.BootstrapExpect, 2*j.cfg.BootstrapExpect-1)
 	}
+
 	if promised != nil {
 		err := j.collectPromises(ctx, *promised)
 		if err == nil {
@@ -155,6 +158,7 @@ func (j *joiner) bootstrapStep(ctx context.Context, infos []NodeInfo) error {
 		}
 		j.log.Info("waiting for all initial members to agree to create the cluster", "err", err)
 	}
+
 	p := j.planBootstrap(infos, promised)
 	switch {
 	case p != nil && (promised == nil || !slices.Equal(p.InitialMembers, promised.InitialMembers)):

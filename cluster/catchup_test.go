@@ -125,6 +125,7 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 		for i := range 50 {
 			propose(t, l.nodes["n1"].Node, write(i))
 		}
+
 		cfgs := map[string]Config{}
 		for _, id := range ids {
 			cfgs[id] = l.nodes[id].cfg
@@ -135,6 +136,7 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 		}
 		// A recovery keeps only what the remaining node has stored.
 		eventually(t, "n3 has the last write", func() bool { return has(t, l.nodes["n3"].Node, 100) })
+
 		cluster, _ := l.nodes["n3"].Store().Cluster()
 		for _, id := range ids {
 			l.kill(id)
@@ -143,6 +145,7 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 		if err != nil || got.Incarnation <= 1 || fmt.Sprint(got.Lost) != "[n1 n2]" {
 			t.Fatalf("got %+v, %v; want an incarnation above 1 and the lost members n1 and n2", got, err)
 		}
+
 		n := l.start(t, cfgs["n3"])
 		l.awaitReady(t, "n3")
 		if id, incarnation := n.Store().Cluster(); id != cluster || incarnation != got.Incarnation {
@@ -160,6 +163,7 @@ func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 		}
 		_, err = l.nodes["n1"].memberOf(n.Info(), n.addr()).Join(t.Context(), l.nodes["n1"].joiner.joinRequest())
 		wantRejection(t, err, joinRejected, "recovered from a lost majority")
+
 		l.kill("n1")
 		cfg := cfgs["n1"]
 		cfg.Disk = labDisk()

@@ -79,6 +79,7 @@ func (n *core) Info() NodeInfo {
 		Process:       n.process,
 		Protocol:      member.Protocol,
 	}
+
 	if s.ClusterID == "" && s.Stage == InCluster {
 		// The node has not saved its cluster's ID yet.
 		s.ClusterID, _ = n.store.Cluster()

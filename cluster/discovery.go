@@ -30,6 +30,7 @@ func (j *joiner) pollNodes(ctx context.Context, clients, ports []string) ([]Node
 			errs = append(errs, err)
 		}
 	}
+
 	var wg sync.WaitGroup
 	for _, addr := range clients {
 		wg.Go(func() { add(j.cfg.Discovery.Discover(ctx, addr)) })
@@ -42,13 +43,16 @@ func (j *joiner) pollNodes(ctx context.Context, clients, ports []string) ([]Node
 		})
 	}
 	wg.Wait()
+
 	// Sort the errors to keep the message stable, so that it is not logged again on every attempt.
 	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
+
 	// Remove duplicates and this node itself.
 	key := func(s NodeInfo) string { return s.DiskID + s.Process }
 	slices.SortFunc(all, func(a, b NodeInfo) int { return strings.Compare(key(a), key(b)) })
 	all = slices.CompactFunc(all, func(a, b NodeInfo) bool { return key(a) == key(b) })
 	all = slices.DeleteFunc(all, func(s NodeInfo) bool { return s.Process == j.process })
+
 	for _, s := range all {
 		if s.NodeID == j.cfg.NodeID {
 			errs = append(errs, fmt.Errorf("another node with the ID %s runs at %s", s.NodeID, s.Addr))

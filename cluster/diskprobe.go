@@ -35,6 +35,7 @@ func (h *health) reportDisk(ctx context.Context, probe bool) (DiskReport, error)
 		}
 		took = time.Since(began)
 	}
+
 	available, err := h.disk.Available(disk.HalfReserve)
 	if err != nil {
 		return DiskReport{}, err

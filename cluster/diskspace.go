@@ -82,6 +82,7 @@ func (h *health) shortageOf(others []voterDisk) diskShortage {
 			free = min(free, a.Available)
 		}
 	}
+
 	errorWithout := func(ids []string) error {
 		// The 1 counts this leader, which is also a voter.
 		if len(ids) == 0 || 1+len(others)-len(ids) > len(h.voters())/2 {

@@ -66,11 +66,13 @@ func TestDiskSpace_WritesRejectedWhenAQuorumIsFull(t *testing.T) {
 		leader := l.leaderOf(t, ids...)
 		n := l.nodes[leader]
 		propose(t, n.Node, write(1))
+
 		for _, id := range followers(leader, ids) {
 			free[id].Store(1 << 20)
 		}
 		limited, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		// These commands fill all slots for batches in flight.
 		stuck := map[int]Pending{}
 		for i := range maxInFlight {
@@ -81,6 +83,7 @@ func TestDiskSpace_WritesRejectedWhenAQuorumIsFull(t *testing.T) {
 			}
 			<-time.After(time.Millisecond)
 		}
+
 		for i, p := range stuck {
 			_, err := p.Wait(limited)
 			if errors.Is(err, ErrNotProposed) {
@@ -89,6 +92,7 @@ func TestDiskSpace_WritesRejectedWhenAQuorumIsFull(t *testing.T) {
 				t.Errorf("a write that finds it out: %v", err)
 			}
 		}
+
 		for range 60 {
 			_, err := n.Propose(t.Context(), write(3))
 			if !errors.Is(err, ErrNotProposed) || !errors.Is(err, ErrDiskFull) || !strings.Contains(err.Error(), "no majority") {
@@ -100,6 +104,7 @@ func TestDiskSpace_WritesRejectedWhenAQuorumIsFull(t *testing.T) {
 			}
 			<-time.After(time.Second)
 		}
+
 		for _, id := range ids {
 			free[id].Store(1 << 40)
 		}

@@ -64,6 +64,7 @@ func (rd *reader) keepFresh() {
 		if err == nil {
 			err = rd.Wait(ctx, rev)
 		}
+
 		interval := min(rd.cfg.HeartbeatTimeout/2, maxFreshnessInterval)
 		if err == nil {
 			rd.freshness.confirm(requestedAt)

@@ -29,6 +29,7 @@ func (hk *housekeeper) compact() {
 		case <-hk.ctx.Done():
 			return
 		}
+
 		for hk.disk.Log.IsFull() {
 			err := hk.Snapshot()
 			if err == nil {
@@ -46,6 +47,7 @@ func (hk *housekeeper) compact() {
 				return
 			}
 		}
+
 		// A snapshot has truncated the log, whether it was taken here or sent by the leader.
 		hk.alarms.Clear(commitlog.AlarmSnapshotFailed)
 	}

@@ -16,6 +16,7 @@ func (ms *membership) prepareCluster() error {
 	// running.
 	ms.preparing.Lock()
 	defer ms.preparing.Unlock()
+
 	if id, _ := ms.store.Cluster(); id == "" {
 		if err := ms.initCluster(); err != nil {
 			return fmt.Errorf("create the cluster: %w", err)
@@ -24,9 +25,11 @@ func (ms *membership) prepareCluster() error {
 	if err := ms.recordInitialMembers(); err != nil {
 		return fmt.Errorf("create the cluster: %w", err)
 	}
+
 	if err := ms.finishRecovery(); err != nil {
 		return fmt.Errorf("finish the recovery: %w", err)
 	}
+
 	if ms.hasPeers() {
 		// Record the feature level before other nodes can join. If this node ran standalone, its log may
 		// contain commands that need a level that was never recorded.

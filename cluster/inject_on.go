@@ -64,6 +64,7 @@ func (n *Node) startFaults() { n.loops.Go(n.injectMemoryFaults) }
 func (n *Node) injectMemoryFaults() {
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
+
 	var last string
 	for {
 		select {
@@ -71,12 +72,14 @@ func (n *Node) injectMemoryFaults() {
 		case <-n.ctx.Done():
 			return
 		}
+
 		text, _ := faulty.Control("flip")
 		fields := strings.Fields(text)
 		if text == last || len(fields) != 3 {
 			continue
 		}
 		last = text
+
 		if fields[0] == "index" {
 			n.store.FlipIndexBit(fields[1])
 		} else {

@@ -88,6 +88,7 @@ func (ld *leadership) enforceEligibility() {
 	for {
 		restricted := ld.restricted.Changed()
 		leaderChanged := ld.transport.LeaderChange().Changed()
+
 		var retry <-chan time.Time
 		if ld.IsLeader() && ld.isRestricted() {
 			if ld.isSoleVoter() || !ld.resign(ctx) {
@@ -95,6 +96,7 @@ func (ld *leadership) enforceEligibility() {
 			}
 			retry = time.After(ld.cfg.ElectionTimeout)
 		}
+
 		select {
 		case <-restricted:
 		case <-leaderChanged:

@@ -155,6 +155,7 @@ func (ms *membership) checkJoin(r *JoinRequest, cluster string) (known record, h
 	if err != nil {
 		return known, hasRecord, err
 	}
+
 	_, isMember := ms.member(r.ID)
 	epoch := ms.disk.Identity.Get().RecoveryEpoch
 	switch {
@@ -223,6 +224,7 @@ func (ms *membership) hasSameAddress(m raft.Server, r *JoinRequest) bool {
 func (ms *membership) configureMember(r *JoinRequest, voter bool) (done bool, err error) {
 	id, addr := raft.ServerID(r.ID), raft.ServerAddress(r.Addr)
 	m, isMember := ms.member(r.ID)
+
 	for _, other := range ms.transport.Members() {
 		if ms.hasSameAddress(other, r) {
 			// Raft does not allow duplicate addresses, so give the other member a placeholder until it
@@ -234,6 +236,7 @@ func (ms *membership) configureMember(r *JoinRequest, voter bool) (done bool, er
 			return false, ms.awaitChange(ms.raft.AddNonvoter(other.ID, placeholder, 0, 0))
 		}
 	}
+
 	switch {
 	case !isMember, m.Suffrage != raft.Voter && m.Address != addr:
 		if !isMember {

@@ -113,11 +113,13 @@ func (mem *memory) measureMemory() {
 		mem.hasGarbage = true
 		return
 	}
+
 	mem.used.Store(mem.cfg.stateSize(mem.store))
 	share := mem.memoryUse().Share()
 	isShort := share >= shortMemory
 	budget := int64(maxMemory*float64(mem.cfg.MemoryLimit)) - mem.cfg.MemoryUsed(false)
 	copies, isStuck := mem.store.SetCopyBudget(budget, isShort)
+
 	isCollectionDue := isShort && time.Since(mem.collectedAt) > forcedGCInterval
 	if (copies == 0 && mem.hasGarbage) || isCollectionDue {
 		// Collect garbage, so that it does not reduce the next budget.
@@ -125,6 +127,7 @@ func (mem *memory) measureMemory() {
 		mem.collectedAt = time.Now()
 	}
 	mem.hasGarbage = copies > 0
+
 	switch {
 	case isStuck && mem.rejectsData(mem.memoryUse()):
 		mem.reloadIfFirst()
@@ -240,6 +243,7 @@ func (mem *memory) fullestVoter() *voterMemory {
 		mem.reports = nil
 		return nil
 	}
+
 	reports := map[string]voterMemory{}
 	fullest := &voterMemory{}
 	for _, s := range mem.statusesOf(mem.ctx, mem.transport.Voters()) {
@@ -250,11 +254,13 @@ func (mem *memory) fullestVoter() *voterMemory {
 		if time.Since(r.reportedAt) > memoryReportTTL {
 			continue
 		}
+
 		reports[s.ID] = r
 		if r.Share() >= fullest.Share() {
 			fullest = &r
 		}
 	}
+
 	mem.reports = reports
 	return fullest
 }

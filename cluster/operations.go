@@ -50,11 +50,14 @@ func (ms *membership) perform(ctx context.Context, o Operation) (string, error) 
 		return "", err
 	}
 	defer ms.unlockMembership()
+
 	ms.operation.Store(&o)
 	defer ms.operation.Store(nil)
+
 	if o.Kind == Transfer {
 		return ms.transfer(ctx, o.ID)
 	}
+
 	m, ok := ms.member(o.ID)
 	if !ok && o.Kind == Remove {
 		return "", ms.forget(o.ID)
@@ -62,6 +65,7 @@ func (ms *membership) perform(ctx context.Context, o Operation) (string, error) 
 	if !ok {
 		return "", unknownNode(o.ID)
 	}
+
 	if o.ID == ms.cfg.NodeID && o.Kind != Promote {
 		// A leader does not remove or demote itself. It transfers leadership and lets the next leader perform
 		// the operation.
@@ -73,6 +77,7 @@ func (ms *membership) perform(ctx context.Context, o Operation) (string, error) 
 		}
 		return "", commitlog.NotProposed(ErrNotLeader) // the caller retries with the next leader
 	}
+
 	switch o.Kind {
 	case Remove:
 		return "", ms.remove(m, o.Force)
@@ -101,6 +106,7 @@ func (ms *membership) checkQuorumWithout(m raft.Server, force bool) error {
 	if m.Suffrage != raft.Voter {
 		return nil
 	}
+
 	remaining, reachable := 0, 0
 	for _, v := range ms.statusesOf(ms.ctx, ms.transport.Voters()) {
 		if v.ID == string(m.ID) {
@@ -111,6 +117,7 @@ func (ms *membership) checkQuorumWithout(m raft.Server, force bool) error {
 			reachable++
 		}
 	}
+
 	switch {
 	case remaining == 0:
 		return &RejectedError{apierr.QuorumAtRisk, fmt.Sprintf("node %s is the last voter", m.ID), "promote or add another node first"}
@@ -217,10 +224,12 @@ func (ms *membership) transfer(ctx context.Context, to string) (string, error) {
 	if to == ms.cfg.NodeID {
 		return to, nil
 	}
+
 	term := ms.raft.CurrentTerm()
 	if err := ms.leadership.transferLeadership(to); err != nil {
 		return "", err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, searchTimeouts*ms.cfg.ElectionTimeout)
 	defer cancel()
 	for {
@@ -231,6 +240,7 @@ func (ms *membership) transfer(ctx context.Context, to string) (string, error) {
 		case ms.IsLeader() && ms.raft.CurrentTerm() > term:
 			return "", commitlog.UnknownOutcome(errors.New("transfer leadership: the other node lost the election, and this node is the leader again"))
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

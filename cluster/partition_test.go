@@ -82,6 +82,7 @@ func TestPartition_MinorityNeitherWritesNorReads(t *testing.T) {
 					few, many = rest[:2], append(rest[2:], leader)
 				}
 				propose(t, l.nodes[leader].Node, write(0))
+
 				l.partition(few, many)
 				told := map[int]error{}
 				for i, id := range few {
@@ -90,9 +91,11 @@ func TestPartition_MinorityNeitherWritesNorReads(t *testing.T) {
 						t.Errorf("%s has written", id)
 					}
 				}
+
 				now := l.leaderOf(t, many...)
 				propose(t, l.nodes[now].Node, write(1))
 				<-time.After(10 * time.Second)
+
 				for _, id := range few {
 					n := l.nodes[id].Node
 					ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
@@ -107,6 +110,7 @@ func TestPartition_MinorityNeitherWritesNorReads(t *testing.T) {
 						t.Errorf("%s has what the others wrote", id)
 					}
 				}
+
 				l.heal()
 				l.leaderOf(t, ids...)
 				rev := harness.Must(l.nodes[few[0]].ReadIndex(t.Context()))

@@ -40,9 +40,11 @@ func (ms *membership) reconcileMembers() error {
 		return err
 	}
 	defer ms.unlockMembership()
+
 	if ms.leadership.transferIfFull(ctx) {
 		return nil
 	}
+
 	for _, m := range ms.transport.Members() {
 		r, _, err := ms.memberRecord(string(m.ID))
 		if err != nil {
@@ -61,6 +63,7 @@ func (ms *membership) reconcileMembers() error {
 			return ms.remove(m, false)
 		}
 	}
+
 	return ms.raiseLevel()
 }
 

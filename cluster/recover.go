@@ -54,6 +54,7 @@ func (n *Node) recover() (r Recovered, err error) {
 		return r, fmt.Errorf(`%w; recover another member or restore a backup; to use this data nevertheless, `+
 			`remove the entries "unusable" and "checksum" from node.json`, id.RequireUsable())
 	}
+
 	members, err := n.scan(true)
 	if err != nil {
 		return r, err
@@ -61,16 +62,19 @@ func (n *Node) recover() (r Recovered, err error) {
 	if len(members) == 0 {
 		return r, errors.New("the data directory has no cluster data")
 	}
+
 	if err := n.beginRecovery(members); err != nil {
 		return r, err
 	}
 	if err := n.replaceLogWithSnapshot(); err != nil {
 		return r, err
 	}
+
 	id, incarnation := n.store.Cluster()
 	if id == "" {
 		return r, errors.New("the data directory has no cluster data")
 	}
+
 	self := n.disk.Identity.Get()
 	// Use the time of the recovery as the new incarnation. A counter would give two separately recovered
 	// nodes the same incarnation, and they would accept each other's tokens. Use microseconds, so that the
@@ -79,6 +83,7 @@ func (n *Node) recover() (r Recovered, err error) {
 	next := *self.Recovery
 	next.Incarnation = incarnation
 	next.Committed = min(next.Committed, n.store.Revision())
+
 	err = n.disk.Identity.Change(func(me *disk.Identity) error {
 		me.ClusterID = id
 		me.Joining = ""
@@ -96,6 +101,7 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 	if err != nil {
 		return err
 	}
+
 	return n.disk.Identity.Change(func(id *disk.Identity) error {
 		// Raft does not store its commit index. Derive a lower bound from the snapshot and the audit trail,
 		// which contain only committed entries.
@@ -106,12 +112,14 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 			next.Committed = id.Recovery.Committed
 			next.Lost, next.Addrs = slices.Clone(id.Recovery.Lost), slices.Clone(id.Recovery.Addrs)
 		}
+
 		// A retry of an interrupted attempt keeps that attempt's recovery epoch.
 		if id.Recovery == nil || id.Recovery.Incarnation != 0 {
 			// Add a random amount, so that two copies of this directory get different epochs even if their
 			// clocks are behind the old epoch.
 			id.RecoveryEpoch = max(id.RecoveryEpoch+1+rand.Uint64N(uint64(time.Second)), uint64(n.cfg.Now()))
 		}
+
 		for _, m := range members {
 			if string(m.ID) != id.NodeID {
 				next.Lost = append(next.Lost, string(m.ID))
@@ -120,6 +128,7 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 		}
 		slices.Sort(next.Lost)
 		next.Lost = slices.Compact(next.Lost)
+
 		id.Recovery = &next
 		return nil
 	})
@@ -164,6 +173,7 @@ func (ms *membership) finishRecovery() error {
 	if id.Recovery == nil {
 		return nil
 	}
+
 	if cluster, current := ms.store.Cluster(); current < id.Recovery.Incarnation {
 		old := store.Predecessor{Cluster: store.ClusterDigest(cluster), Incarnation: current, Revision: id.Recovery.Committed}
 		e := recordEdit{membership: ms}
@@ -175,11 +185,13 @@ func (ms *membership) finishRecovery() error {
 		if err := e.commit(); err != nil {
 			return err
 		}
+
 		c := store.Command{Kind: store.KindIncarnation, NewIncarnation: id.Recovery.Incarnation, Actor: actor}
 		if _, err := ms.proposer.proposeLocal(c); err != nil {
 			return err
 		}
 	}
+
 	e := recordEdit{membership: ms}
 	for _, lost := range id.Recovery.Lost {
 		if ms.systemRecord(memberKey+lost) != nil {
@@ -189,6 +201,7 @@ func (ms *membership) finishRecovery() error {
 	if err := e.commit(); err != nil {
 		return err
 	}
+
 	return ms.disk.Identity.Change(func(id *disk.Identity) error {
 		id.Recovery = nil
 		return nil

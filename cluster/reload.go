@@ -32,6 +32,7 @@ func (mem *memory) mayReload() bool {
 	if !mem.hasVote() || mem.isSoleVoter() {
 		return true
 	}
+
 	leads := mem.IsLeader()
 	for _, s := range mem.statusesOf(mem.ctx, mem.transport.Voters()) {
 		if s.ID == mem.cfg.NodeID {
@@ -42,6 +43,7 @@ func (mem *memory) mayReload() bool {
 			return false
 		}
 	}
+
 	if !leads {
 		return true
 	}
@@ -58,23 +60,27 @@ func (mem *memory) reload() error {
 	defer mem.applying.Unlock()
 	mem.isLoading.Store(true)
 	defer mem.isLoading.Store(false)
+
 	if err := mem.disk.RequireSpace(mem.used.Load(), disk.WholeReserve); err != nil {
 		return err
 	}
 	// A capture that is being hashed would keep the old state in memory.
 	mem.hashRounds.cancelAll(errLoading)
+
 	file, err := os.CreateTemp(mem.cfg.DataDir, "reload-*")
 	if err != nil {
 		return err
 	}
 	defer func() { _ = os.Remove(file.Name()) }()
 	defer file.Close()
+
 	if _, err := mem.store.Capture().WriteTo(file); err != nil {
 		return err
 	}
 	if _, err := file.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
+
 	mem.log.Warn("reloading the state to reclaim memory")
 	mem.store.Drop(systemTenant)
 	mem.cfg.MemoryUsed(true)

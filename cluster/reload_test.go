@@ -58,6 +58,7 @@ func TestNonvoter_TooSmallStops(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills a cluster with thousands of writes")
 	}
+
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}
 		ids := l.startThree(t, func(c *Config) {
@@ -68,6 +69,7 @@ func TestNonvoter_TooSmallStops(t *testing.T) {
 		for i := range 3000 {
 			propose(t, n, write(i))
 		}
+
 		cfg := l.config("n4", "n1")
 		cfg.Nonvoter = true
 		used.limited(&cfg)
@@ -82,19 +84,23 @@ func TestNonvoter_TooSmallStops(t *testing.T) {
 				t.Error("it keeps new data out")
 			}
 		}
+
 		used["n4"].Store(90)
 		l.start(t, cfg)
 		ended("when it joins")
+
 		used["n4"].Store(60)
 		start()
 		if err := l.nodes["n4"].Snapshot(); err != nil {
 			t.Fatal(err)
 		}
+
 		used["n4"].Store(90)
 		ended("when the data has grown")
 		if err := l.tryStart(cfg); !errors.Is(err, ErrTooSmall) || !errors.Is(err, ErrFailed) {
 			t.Errorf("when it starts again: %v, want ErrTooSmall and ErrFailed", err)
 		}
+
 		used["n4"].Store(60)
 		start()
 
@@ -117,6 +123,7 @@ func TestReload_FreesMemoryAfterDeletions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates minutes of three nodes")
 	}
+
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, func(c *Config) {
 			id := c.NodeID
@@ -137,6 +144,7 @@ func TestReload_FreesMemoryAfterDeletions(t *testing.T) {
 				return m.Total() - m.Copies
 			}
 		})
+
 		n := l.nodes[ids[0]].Node
 		batch := func(from int, op store.Op) error {
 			c := store.Command{Kind: store.KindWrite, Tenant: DefaultTenant, Actor: "test"}
@@ -149,6 +157,7 @@ func TestReload_FreesMemoryAfterDeletions(t *testing.T) {
 			}
 			return err
 		}
+
 		filled := 0
 		fill := func() {
 			for {
@@ -163,6 +172,7 @@ func TestReload_FreesMemoryAfterDeletions(t *testing.T) {
 				<-time.After(memoryInterval)
 			}
 		}
+
 		fill()
 		first := filled
 		for i := 0; i < first/3; i += 500 {
@@ -170,6 +180,7 @@ func TestReload_FreesMemoryAfterDeletions(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		<-time.After(5 * time.Minute)
 		fill()
 		t.Logf("full with %d tuples; %d more after %d deletions", first, filled-first, first/3)

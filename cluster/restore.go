@@ -75,6 +75,7 @@ func resetCluster(s *store.Store, id string, commands []store.Command) error {
 	if old == "" {
 		return errors.New("the state is empty")
 	}
+
 	var predecessors []byte
 	if v, err := s.View(systemTenant, 0); err == nil {
 		predecessors, _, _ = v.Record(store.PredecessorsRecord)
@@ -84,6 +85,7 @@ func resetCluster(s *store.Store, id string, commands []store.Command) error {
 	commands = append(commands,
 		store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor},
 		store.Command{Kind: store.KindWrite, Tenant: systemTenant, Actor: actor, Records: []store.RecordUpdate{{Key: store.PredecessorsRecord, Value: predecessors}}})
+
 	s.SetCluster(id, newSecret())
 	// Each command gets its own entry, because one entry cannot delete and create the same tenant.
 	for _, c := range commands {

@@ -158,6 +158,7 @@ func TestRestore_CanBeRetriedAfterACrash(t *testing.T) {
 		if _, err := Restore(testConfig(dir), loading(file)); err != nil {
 			t.Fatal(err)
 		}
+
 		staging := filepath.Join(dir, "restore.tmp")
 		if err := os.Mkdir(staging, 0o700); err != nil {
 			t.Fatal(err)
@@ -167,6 +168,7 @@ func TestRestore_CanBeRetriedAfterACrash(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		var corrupt *CorruptError
 		if _, err := Start(testConfig(dir)); !errors.As(err, &corrupt) {
 			t.Errorf("start with %d files moved: %v", moved, err)
@@ -179,6 +181,7 @@ func TestRestore_CanBeRetriedAfterACrash(t *testing.T) {
 				t.Errorf("start to restore with %d files moved: %v, want ErrRestoreDue", moved, err)
 			}
 		}
+
 		r, err := Restore(testConfig(dir), loading(file))
 		if err != nil {
 			t.Fatalf("with %d files moved: %v", moved, err)
@@ -188,6 +191,7 @@ func TestRestore_CanBeRetriedAfterACrash(t *testing.T) {
 			t.Errorf("with %d files moved, it is cluster %s", moved, id)
 		}
 		closed(t, n)
+
 		entries, err := os.ReadDir(dir)
 		if err != nil {
 			t.Fatal(err)

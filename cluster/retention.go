@@ -50,9 +50,11 @@ func (r *retention) tick(now int64, rev, current uint64) uint64 {
 	if last := len(r.samples) - 1; rev != r.lastCommand && (last < 0 || r.samples[last].rev < rev) {
 		r.samples = append(r.samples, sample{now, rev})
 	}
+
 	if now-r.movedAt < int64(r.step()) {
 		return 0
 	}
+
 	// Remove the samples that have left the retention window. The newest of these becomes the horizon.
 	n := 0
 	for n < len(r.samples) && r.samples[n].time <= now-int64(r.window) {
@@ -61,6 +63,7 @@ func (r *retention) tick(now int64, rev, current uint64) uint64 {
 	if n == 0 {
 		return 0
 	}
+
 	goal := r.samples[n-1].rev
 	r.samples = r.samples[n:]
 	if goal <= current {

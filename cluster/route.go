@@ -43,6 +43,7 @@ func (n *core) searchLeader() leaderSearch {
 // To avoid missing a leader change, the caller must obtain the channel from LeaderChange before each attempt.
 func (n *core) retry(ctx context.Context, s *leaderSearch, changed <-chan struct{}) bool {
 	defer work.Suspend(ctx).Resume(ctx)
+
 	if s.deadline.IsZero() {
 		*s = n.searchLeader()
 	}
@@ -50,9 +51,11 @@ func (n *core) retry(ctx context.Context, s *leaderSearch, changed <-chan struct
 	if !n.hasPeers() || !now.Before(s.deadline) || ctx.Err() != nil {
 		return false
 	}
+
 	timer := time.NewTimer(min(s.backoff, s.deadline.Sub(now)))
 	defer timer.Stop()
 	s.backoff = min(2*s.backoff, maxBackoff)
+
 	select {
 	case <-changed:
 		s.backoff = minBackoff // a new leader is ready a moment after it becomes known

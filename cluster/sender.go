@@ -100,9 +100,11 @@ func (q *proposer) openSender(to route) (commandSender, error) {
 	if to.id == "" {
 		return nil, ErrNotLeader
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &remoteSender{route: to, leader: q.leaderPeer(to), ctx: ctx, cancel: cancel}
 	q.loops.Go(func() { q.watchSender(ctx, l) })
+
 	// The timeout applies only to opening the stream, which lives as long as ctx.
 	opening := time.AfterFunc(q.cfg.HeartbeatTimeout, cancel)
 	var err error
@@ -127,6 +129,7 @@ func (q *proposer) watchSender(ctx context.Context, l *remoteSender) {
 			if q.transport.IsLost(l.route.term) {
 				l.cancel()
 			}
+
 			select {
 			case <-time.After(senderGracePeriod):
 				l.cancel()
@@ -136,6 +139,7 @@ func (q *proposer) watchSender(ctx context.Context, l *remoteSender) {
 			}
 			return
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

@@ -32,6 +32,7 @@ func (n *Node) Close() error {
 func (n *Node) close() error {
 	n.leadership.handOver()
 	n.stop()
+
 	// Raft never completes requests that are pending when it shuts down, so all goroutines that wait for Raft
 	// must finish first.
 	isIdle := n.withCloseTimeout(n.loops.Wait)
@@ -40,11 +41,13 @@ func (n *Node) close() error {
 			n.log.Warn("failed to stop serving other members", "err", err)
 		}
 	}
+
 	isDown := isIdle && n.withCloseTimeout(func() { _ = n.raft.Shutdown().Error() })
 	n.end(ErrClosed)
 	if !isDown {
 		return fmt.Errorf("close node: %w", errors.Join(errors.New("the disk or the cluster did not respond before the timeout"), n.Err()))
 	}
+
 	if err := n.disk.Close(); err != nil {
 		return fmt.Errorf("close node: %w", err)
 	}

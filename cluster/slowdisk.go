@@ -78,10 +78,12 @@ func (h *health) checkDiskSpeed(speed *diskSpeed) {
 		}
 		return
 	}
+
 	speed.isSlow = true
 	speed.slowAt = time.Now()
 	h.alarms.Raise(commitlog.AlarmDiskSlow, problem+" Check the data directory's disk and the other processes that write to it, or replace the node.")
 	h.transport.SetDiskSlow(true)
+
 	if time.Since(speed.comparedAt) >= h.cfg.ElectionTimeout {
 		h.compareDisks(speed)
 	}

@@ -16,6 +16,7 @@ func TestSlowFollower_GetsTheLogBehindItsSnapshot(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates minutes of writes")
 	}
+
 	labTest(t, func(t *testing.T, l *lab) {
 		var free, sent atomic.Int32
 		free.Store(100)
@@ -24,6 +25,7 @@ func TestSlowFollower_GetsTheLogBehindItsSnapshot(t *testing.T) {
 			c.FreeDisk = func() (int64, int64, error) { return int64(free.Load()) << 30, 100 << 30, nil }
 		})
 		leader := l.nodes[l.leaderOf(t, ids...)].Node
+
 		next := 0
 		fill := func() {
 			for before := leader.Status().SnapshotIndex; leader.Status().SnapshotIndex == before; next++ {
@@ -33,6 +35,7 @@ func TestSlowFollower_GetsTheLogBehindItsSnapshot(t *testing.T) {
 			}
 		}
 		fill()
+
 		// Nodes load a snapshot more slowly than the cluster writes two more.
 		slowly := func() {
 			sent.Add(1)
@@ -48,6 +51,7 @@ func TestSlowFollower_GetsTheLogBehindItsSnapshot(t *testing.T) {
 		if n := sent.Load(); n > 2 {
 			t.Errorf("the leader sent %d snapshots, want at most 2", n)
 		}
+
 		<-time.After(time.Minute)
 		caughtUp := leader.Status().LastLogIndex
 		fill()

@@ -77,6 +77,7 @@ func (vf *verifier) takePart(r *hashRound) {
 		r.publish(HashReport{Problem: problemText(err)})
 		return
 	}
+
 	began := time.Now()
 	hash, err := vf.hashCapture(r.ctx, capture)
 	if err == nil {
@@ -84,6 +85,7 @@ func (vf *verifier) takePart(r *hashRound) {
 	} else {
 		r.publish(HashReport{Problem: problemText(err)})
 	}
+
 	switch {
 	case errors.Is(err, store.ErrCorrupt):
 		vf.judgeIndex(fmt.Errorf("at revision %d, %w", hash.Revision, err), vf.pollVoters(r))
@@ -145,6 +147,7 @@ func (vf *verifier) startRound(ctx context.Context, members []raft.Server) (mark
 		defer cancel()
 		absent[i] = p.Mark(ctx, marker)
 	})
+
 	if !vf.hasPeers() {
 		// A node without peers needs no common revision, so it captures its state right away.
 		vf.hashRounds.capture(marker, vf.store)

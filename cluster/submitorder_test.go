@@ -157,10 +157,12 @@ func TestSubmit_KeepsItsOrderAcrossLeaders(t *testing.T) {
 				l.startSlow(t, cfg, roads[id])
 			}
 			l.awaitReady(t, ids...)
+
 			first := l.leaderOf(t, ids...)
 			others := followers(first, ids)
 			n, second := l.nodes[others[0]], others[1]
 			propose(t, n.Node, write(0)) // opens the stream
+
 			link := roads[others[0]]
 			link.hold(l.nodes[first].cfg.AdvertiseAddr)
 			submit := func(i int) Pending {
@@ -170,6 +172,7 @@ func TestSubmit_KeepsItsOrderAcrossLeaders(t *testing.T) {
 				}
 				return p
 			}
+
 			one := submit(1)
 			<-link.held
 			l.lead(t, second, n.Node)
@@ -177,6 +180,7 @@ func TestSubmit_KeepsItsOrderAcrossLeaders(t *testing.T) {
 			<-time.After(20 * time.Millisecond) // the later batch would arrive now if it did not wait
 			l.lead(t, first, n.Node)
 			link.release()
+
 			a, errOne := one.Wait(t.Context())
 			b, errTwo := two.Wait(t.Context())
 			if errOne == nil && errTwo == nil {
@@ -191,6 +195,7 @@ func TestSubmit_KeepsItsOrderAcrossLeaders(t *testing.T) {
 			return
 		}
 	}
+
 	if known == 0 {
 		t.Errorf("the outcome of one of the groups was always lost")
 	}

@@ -20,6 +20,7 @@ func (ld *leadership) transferLeadership(to string) error {
 	if err != nil {
 		return err
 	}
+
 	err = ld.transport.TransferLeadership(target)
 	var unhealthy []raft.ServerID
 	for to == "" && errors.Is(err, transport.ErrIneligible) {
@@ -31,6 +32,7 @@ func (ld *leadership) transferLeadership(to string) error {
 		target = next
 		err = ld.transport.TransferLeadership(target)
 	}
+
 	switch {
 	case errors.Is(err, transport.ErrIneligible):
 		return &RejectedError{apierr.LeadershipTransferFailed,
@@ -69,6 +71,7 @@ func (ld *leadership) bestTransferTarget(excluded ...raft.ServerID) (raft.Server
 	if len(ld.voters()) < 2 {
 		return best, &RejectedError{apierr.QuorumAtRisk, fmt.Sprintf("node %s is the only voter", ld.cfg.NodeID), "promote or add another node first"}
 	}
+
 	hasFailed := false
 	for _, m := range ld.transport.Members() {
 		switch {
@@ -80,6 +83,7 @@ func (ld *leadership) bestTransferTarget(excluded ...raft.ServerID) (raft.Server
 			best = m
 		}
 	}
+
 	switch {
 	case best.ID != "":
 		return best, nil
@@ -119,11 +123,13 @@ func (ld *leadership) readyTransferTargets(ctx context.Context) (withSpace, full
 	voters := slices.DeleteFunc(ld.transport.Voters(), func(m raft.Server) bool {
 		return string(m.ID) == ld.cfg.NodeID || !ld.isReachable(m.ID, ld.cfg.HeartbeatTimeout)
 	})
+
 	ctx, cancel := context.WithTimeout(ctx, ld.cfg.ElectionTimeout/4)
 	defer cancel()
 	committed := ld.raft.CommitIndex()
 	statuses := ld.statusesOf(ctx, voters)
 	slices.SortStableFunc(statuses, func(a, b NodeStatus) int { return cmp.Compare(b.LastLogIndex, a.LastLogIndex) })
+
 	for _, s := range statuses {
 		m, isMember := ld.member(s.ID)
 		switch {

@@ -115,8 +115,10 @@ func (j *joiner) updateVoteStatus(others []NodeInfo, elapsed time.Duration) erro
 			return fmt.Errorf("%w: %w", ErrCopied, copiedDiskError(s))
 		}
 	}
+
 	others = slices.DeleteFunc(others, func(s NodeInfo) bool { return s.ClusterID == "" || s.ClusterID != id.Cluster() })
 	j.updateAddresses(others)
+
 	status := j.transport.VoteStatus()
 	for _, s := range others {
 		// A higher recovery epoch means that s was recovered without this node. But while s is starting, it
@@ -130,6 +132,7 @@ func (j *joiner) updateVoteStatus(others []NodeInfo, elapsed time.Duration) erro
 				"recovered", s.NodeID, "at", s.Addr)
 		}
 	}
+
 	switch status {
 	case transport.Superseded:
 		return j.transport.Abstain()

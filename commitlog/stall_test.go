@@ -21,6 +21,7 @@ func TestStallDetector_JudgesWaitingWrites(t *testing.T) {
 		}
 	}
 	timeout := NotProposed(context.DeadlineExceeded)
+
 	for name, c := range map[string]struct {
 		first, eachTick     func(*StallDetector)
 		probeErr            error
@@ -54,6 +55,7 @@ func TestStallDetector_JudgesWaitingWrites(t *testing.T) {
 				d.endProbe(log, c.probeErr)
 			}
 		}
+
 		if isProbed != c.isProbed {
 			t.Errorf("%s: got probed = %v, want %v", name, isProbed, c.isProbed)
 		}

@@ -28,6 +28,7 @@ func (n NodeStatus) Problems(isStale bool) []Problem {
 	add := func(cause Cause, format string, args ...any) {
 		list = append(list, NewProblem(cause, n.ID, format, args...))
 	}
+
 	// Check whether an alarm explains why the node is not ready. If so, it would be misleading to report that
 	// the node is catching up.
 	isExplained := false
@@ -35,6 +36,7 @@ func (n NodeStatus) Problems(isStale bool) []Problem {
 		list = append(list, a.problem(n.ID))
 		isExplained = isExplained || a.Cause == AlarmClockSkew || a.Cause == AlarmDiskFull
 	}
+
 	switch {
 	case n.Problem != "" && n.Voter:
 		add(ProblemVoterUnreachable, "The voter is not responding. Start it or replace it before another one fails.")

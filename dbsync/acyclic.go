@@ -58,6 +58,7 @@ func (c *Comparison) deferReversals(r *rules, h *store.Hierarchy) {
 		}
 		return code == store.OK
 	}
+
 	var revocations, others []*Difference
 	for i := range c.Differences {
 		switch d := &c.Differences[i]; {
@@ -71,11 +72,13 @@ func (c *Comparison) deferReversals(r *rules, h *store.Hierarchy) {
 			others = append(others, d)
 		}
 	}
+
 	for i := range c.Differences {
 		if d := &c.Differences[i]; d.Kind == Extra && d.isRevocation {
 			h.Delete(d.Tuple)
 		}
 	}
+
 	for _, d := range revocations {
 		// Some revocations can be written only after a deletion that grants access. Treat them as grants, so
 		// that they are held back together with that deletion. Otherwise pemba would reject the write, which
@@ -121,6 +124,7 @@ func readAncestors(h *store.Hierarchy, reader *singleReader, objects []tuple.Obj
 // even if the tuples are split across several writes.
 func (c *Comparison) dropCycles(r *rules, h *store.Hierarchy, missing []int) {
 	isBad, heights := map[int]bool{}, map[int]int{}
+
 	// The first pass finds the row that closes each cycle. The second finds rows that have become too deep
 	// because later rows added ancestors. The third computes the final heights.
 	for range 3 {
@@ -128,6 +132,7 @@ func (c *Comparison) dropCycles(r *rules, h *store.Hierarchy, missing []int) {
 			if isBad[i] {
 				continue
 			}
+
 			t := c.Differences[i].Tuple
 			var code store.Code
 			heights[i], code = h.Follow(t)
@@ -135,6 +140,7 @@ func (c *Comparison) dropCycles(r *rules, h *store.Hierarchy, missing []int) {
 				h.Put(t)
 				continue
 			}
+
 			h.Delete(t)
 			isBad[i] = true
 			problem := "the relation is acyclic, and the row leads its object back to itself"
@@ -151,8 +157,10 @@ func (c *Comparison) dropCycles(r *rules, h *store.Hierarchy, missing []int) {
 			})
 		}
 	}
+
 	topDown := slices.DeleteFunc(slices.Clone(missing), func(i int) bool { return isBad[i] })
 	slices.SortStableFunc(topDown, func(a, b int) int { return cmp.Compare(heights[a], heights[b]) })
+
 	kept := make([]Difference, 0, len(c.Differences))
 	for i, d := range c.Differences {
 		switch _, isMissing := heights[i]; {

@@ -50,6 +50,7 @@ func TestPlan_ReversesAcyclicRelationsInSeveralWrites(t *testing.T) {
 	const seed, dirs = 5, 6
 	r := rand.New(rand.NewPCG(seed, 0))
 	c := openNode(t)
+
 	// One relation grants access, one denies it, and one does both.
 	relations := []string{"dir#grants", "dir#bans", "dir#both"}
 	harness.Must(c.WriteSchema(t.Context(), client.WriteSchemaRequest{
@@ -63,10 +64,12 @@ func TestPlan_ReversesAcyclicRelationsInSeveralWrites(t *testing.T) {
 			}`,
 		Constraints: &client.Constraints{SingleRelations: relations, AcyclicRelations: relations},
 	}))
+
 	var shapes []tuple.Shape
 	for _, name := range []string{"grants", "bans", "both"} {
 		shapes = append(shapes, harness.Must(tuple.ParseTuple("dir:a#"+name+"@dir:b")).Shape())
 	}
+
 	for round := range 40 {
 		// Each tuple leads to a directory that comes earlier in a new random order.
 		var rows []tuple.Tuple
@@ -78,6 +81,7 @@ func TestPlan_ReversesAcyclicRelationsInSeveralWrites(t *testing.T) {
 				}
 			}
 		}
+
 		list := func(yield func(tuple.Tuple, error) bool) {
 			for _, row := range rows {
 				if !yield(row, nil) {
@@ -85,6 +89,7 @@ func TestPlan_ReversesAcyclicRelationsInSeveralWrites(t *testing.T) {
 				}
 			}
 		}
+
 		// Every other round writes the revocations first, as a sync does while a bad row holds back the grants.
 		for _, h := range []hold{holdGrants, holdNothing}[round%2:] {
 			comparison := harness.Must(CompareList(t.Context(), c, shapes, list))

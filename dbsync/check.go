@@ -31,6 +31,7 @@ func Check(ctx context.Context, file *syncfile.File, database pgconnect.Config) 
 	}
 	defer db.Close()
 	db.Use(file)
+
 	var found Findings
 	found.Warnings, err = db.StandbyWarnings(ctx)
 	if errors.As(err, new(*postgres.SetupError)) && db.IsConnected(ctx) {
@@ -38,11 +39,13 @@ func Check(ctx context.Context, file *syncfile.File, database pgconnect.Config) 
 	} else if err != nil {
 		return Findings{}, err
 	}
+
 	if _, err := db.Source(ctx); errors.As(err, new(*postgres.SetupError)) {
 		found.Faults = append(found.Faults, err.Error())
 	} else if err != nil {
 		return Findings{}, err
 	}
+
 	for _, relation := range file.Relations {
 		// Each relation gets its own snapshot, because a failed query aborts the snapshot's transaction.
 		snapshot, err := db.Snapshot(ctx)
@@ -52,6 +55,7 @@ func Check(ctx context.Context, file *syncfile.File, database pgconnect.Config) 
 		report := snapshot.Reports[relation.Shape]
 		queryErr := snapshot.Rows(ctx, relation.Shape, postgres.Keys{IsAll: true}, func(postgres.Row) {})
 		snapshot.Close()
+
 		for _, fault := range []error{queryErr, report.KeyErr, report.TriggerErr} {
 			if fault != nil {
 				found.Faults = append(found.Faults, fault.Error())
@@ -59,6 +63,7 @@ func Check(ctx context.Context, file *syncfile.File, database pgconnect.Config) 
 		}
 		found.Warnings = append(found.Warnings, report.Warnings...)
 	}
+
 	stored, err := db.Definition(ctx)
 	switch {
 	case errors.As(err, new(*postgres.SetupError)):

@@ -56,6 +56,7 @@ func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File,
 	}
 	defer db.Close()
 	db.Use(file)
+
 	source, err := db.Source(ctx)
 	if err != nil {
 		return nil, err
@@ -64,6 +65,7 @@ func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File,
 	if err != nil {
 		return nil, err
 	}
+
 	snapshot, err := db.Snapshot(ctx)
 	if err != nil {
 		return nil, err
@@ -72,6 +74,7 @@ func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File,
 	if err != nil {
 		return nil, err
 	}
+
 	comparison, err := compareAt(ctx, c, token, matchers)
 	if err != nil {
 		return nil, err
@@ -91,6 +94,7 @@ func CompareList(ctx context.Context, c *client.Client, shapes []tuple.Shape, li
 	if err != nil {
 		return nil, err
 	}
+
 	var matchers []*matcher
 	byShape := map[tuple.Shape]*matcher{}
 	for _, shape := range shapes {
@@ -102,6 +106,7 @@ func CompareList(ctx context.Context, c *client.Client, shapes []tuple.Shape, li
 			matchers = append(matchers, byShape[shape])
 		}
 	}
+
 	for t, err := range list {
 		if err != nil {
 			return nil, err
@@ -112,6 +117,7 @@ func CompareList(ctx context.Context, c *client.Client, shapes []tuple.Shape, li
 		}
 		m.addRow(postgres.Row{Object: t.Object.ID, Subject: t.Subject.ID, Caveat: t.Caveat, Context: t.Context, Expires: t.ExpireTime.UnixNano()})
 	}
+
 	comparison, err := compareAt(ctx, c, token, matchers)
 	if err != nil {
 		return nil, err

@@ -102,6 +102,7 @@ func (f *Follower) Run(ctx context.Context) error {
 		return err
 	}
 	defer db.Close()
+
 	backoff := minBackoff
 	for {
 		before, start := f.Status(), time.Now()
@@ -112,6 +113,7 @@ func (f *Follower) Run(ctx context.Context) error {
 		if fatal, ok := errors.AsType[startError](err); ok {
 			return fatal.error
 		}
+
 		switch {
 		case errors.Is(err, postgres.ErrStalled):
 			backoff = maxBackoff
@@ -122,6 +124,7 @@ func (f *Follower) Run(ctx context.Context) error {
 			// lease.
 			backoff = maxBackoff
 		}
+
 		f.logError(err)
 		for errors.Is(err, errReleased) {
 			wait.Sleep(ctx, time.Second)

@@ -36,6 +36,7 @@ func (s *session) register(ctx context.Context) error {
 	if err := s.db.Claim(ctx, s.destination, s.compared); err != nil {
 		return err
 	}
+
 	request, err := s.newRequest(ctx)
 	if err != nil {
 		return err
@@ -47,6 +48,7 @@ func (s *session) register(ctx context.Context) error {
 	if err := s.db.Register(ctx, s.destination, s.fence); err != nil {
 		return err
 	}
+
 	registered, _, err := f.readSync(ctx)
 	if err != nil {
 		return err
@@ -56,6 +58,7 @@ func (s *session) register(ctx context.Context) error {
 	for shape, query := range request.Queries {
 		s.queries[shape.String()] = query
 	}
+
 	s.chooseShapes(registered)
 	maps.DeleteFunc(s.compared, func(shape tuple.Shape, _ int) bool { return !s.managed[shape] })
 	maps.DeleteFunc(f.badRows, func(b BadRow, _ struct{}) bool { return !s.managed[b.Shape] })

@@ -46,6 +46,7 @@ func (s *session) round(ctx context.Context) error {
 	if err := s.confirmConflicts(ctx); err != nil {
 		return err
 	}
+
 	f := s.follower
 	r := &round{session: s, start: time.Now(), marks: scope{}, read: scope{}, hasAllMarks: map[tuple.Shape]bool{}, faults: slices.Clone(s.shapeFaults)}
 	r.isWhole = !r.start.Before(s.compareAt)
@@ -54,6 +55,7 @@ func (s *session) round(ctx context.Context) error {
 	if len(r.retried) > fewRetriedRows && r.start.Before(s.retryRowsAt) {
 		r.retried = nil
 	}
+
 	clusterStart := s.rules.clusterNow()
 	comparison, err := r.compare(ctx)
 	if err != nil {
@@ -67,6 +69,7 @@ func (s *session) round(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	r.findFaults(comparison)
 	if err := r.holdDeletions(ctx, comparison, guards); err != nil {
 		return err
@@ -78,6 +81,7 @@ func (s *session) round(ctx context.Context) error {
 	}
 	var rejection []Fault
 	token, err := s.write(ctx, comparison.writable(h), schemaToken)
+	// If pemba is full, retry and hold back more each time.
 	for isFull(err) && h < holdWrites {
 		h, rejection = h+1, []Fault{{FaultCapacityExceeded, "pemba rejects writes: " + err.Error()}}
 		token, err = s.write(ctx, comparison.writable(h), schemaToken)
@@ -98,6 +102,7 @@ func (s *session) round(ctx context.Context) error {
 	if err := r.source.Finish(ctx, outcome); err != nil {
 		return err
 	}
+
 	s.db.OfferLease(!r.source.IsReadable())
 	s.isUndecided = outcome.Token == "" && outcome.Obstacle == ""
 	if h == holdNothing {
@@ -148,6 +153,7 @@ func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) er
 	if len(managed) == 0 {
 		return nil
 	}
+
 	report := r.source.Reports[relation.Shape]
 	if report.Err != nil {
 		r.stale[relation.Shape] = []Fault{{FaultQueryFailed, report.Err.Error()}}
@@ -157,6 +163,7 @@ func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) er
 		return err
 	}
 	r.noteReport(relation, report)
+
 	marks := r.source.Marks[relation.Shape]
 	_, isStale := r.stale[relation.Shape]
 	keys := withRows(marks, relation, r.retried)
@@ -164,6 +171,7 @@ func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) er
 	if !keys.IsAll && len(keys.Objects)+len(keys.Subjects) == 0 {
 		return nil
 	}
+
 	matchers := newMatchers(r.rules, relation.Shapes, keySet(keys))
 	if queryErr := r.source.Rows(ctx, relation.Shape, keys, matchers.addRow); queryErr != nil {
 		r.stale[relation.Shape] = []Fault{{FaultQueryFailed, queryErr.Error()}}
@@ -177,6 +185,7 @@ func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) er
 	if keys.IsAll {
 		delete(r.stale, relation.Shape)
 	}
+
 	matchers = slices.DeleteFunc(matchers, func(m *matcher) bool { return !r.managed[m.shape] })
 	for _, m := range matchers {
 		m.keys = keySet(keys)
@@ -335,12 +344,14 @@ func (r *round) publish(faults []Fault, differences int) {
 	if len(before) > 0 && len(faults) == 0 {
 		f.log.Info("the sync has no more faults")
 	}
+
 	if r.compareAt.IsZero() {
 		f.log.Info("following the database", "differences", differences, "took", time.Since(r.start).Round(time.Millisecond))
 	}
 	if r.isWhole {
 		r.compareAt = time.Now().Add(f.config.CompareEvery)
 	}
+
 	f.board.update(func(status *Status) {
 		status.Faults = faults
 		status.Rounds++

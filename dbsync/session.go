@@ -99,6 +99,7 @@ func (f *Follower) newSession(ctx context.Context, db *postgres.DB) (*session, e
 	if err != nil {
 		return nil, err
 	}
+
 	s := &session{
 		follower: f,
 		db:       db,
@@ -115,10 +116,12 @@ func (f *Follower) newSession(ctx context.Context, db *postgres.DB) (*session, e
 	if err := requireDestination(installed, s.destination, known); err != nil {
 		return nil, err
 	}
+
 	s.rules, _, err = readRules(ctx, f.client)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, shape := range s.file.Shapes() {
 		// If the sync no longer manages the shape, guard it as in a first comparison. Other clients may have
 		// written tuples that exist only in pemba.
@@ -126,6 +129,7 @@ func (f *Follower) newSession(ctx context.Context, db *postgres.DB) (*session, e
 			s.compared[shape] = heldSize
 		}
 	}
+
 	for _, hazard := range s.rules.hazards(s.file.Shapes()) {
 		f.warn("a change that does not fit into one write may have no safe order, when " + hazard.String())
 	}
@@ -184,21 +188,25 @@ func (s *session) write(ctx context.Context, differences []Difference, schemaTok
 		// ran.
 		return s.confirmFence(ctx)
 	}
+
 	config := bulk.Config{SyncFence: s.fence, Preconditions: []client.Precondition{client.SchemaUnchangedSince(schemaToken)}}
 	config.Progress = func(bulk.Progress) { s.db.NoteProgress() }
 	plan, err := newPlan(ctx, f.client, differences, config)
 	if err != nil {
 		return "", err
 	}
+
 	if !plan.IsAtomic() {
 		f.log.Info("the change needs several writes", "tuples", plan.Len())
 	}
 	for _, hazard := range plan.Hazards() {
 		f.log.Warn("no order of the writes is safe, because " + hazard.String())
 	}
+
 	result, err := plan.Write(ctx)
 	s.fence.Sequence = result.SyncFence.Sequence
 	f.board.update(func(status *Status) { status.Written += result.Written })
+
 	switch {
 	case hasReason(err, client.ReasonPreconditionFailed):
 		return "", errSchemaChanged

@@ -90,6 +90,7 @@ func (c *Comparison) dropSecondTuples(r *rules, stored map[tuple.Key]tuple.Subje
 			delete(stored, key)
 		}
 	}
+
 	kept := c.Differences[:0]
 	for _, d := range c.Differences {
 		key, shape := tupleSetOf(&d.Tuple), d.Tuple.Shape()
@@ -97,6 +98,7 @@ func (c *Comparison) dropSecondTuples(r *rules, stored map[tuple.Key]tuple.Subje
 			kept = append(kept, d)
 			continue
 		}
+
 		if first, isTaken := stored[key]; isTaken {
 			c.BadRows = append(c.BadRows, BadRow{
 				Shape:           shape,
@@ -109,6 +111,7 @@ func (c *Comparison) dropSecondTuples(r *rules, stored map[tuple.Key]tuple.Subje
 			})
 			continue
 		}
+
 		if isRevocation, isReplaced := deleted[key]; isReplaced && !isRevocation {
 			// The old tuple must be deleted first, and that deletion may grant access. Hold back the new
 			// tuple whenever the deletion is held back.

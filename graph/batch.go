@@ -42,11 +42,13 @@ func (b *Batch) Check(ctx context.Context, g *Graph, v *store.View, r *Resolved,
 	} else {
 		b.begin(ctx, g, v, r)
 	}
+
 	w := b.walk
 	w.subchecks = subchecks{cache: cache}
 	if cache != nil && g.WasExpensive(r.Program) {
 		w.subchecks.maxDepth = maxSubcheckDepth
 	}
+
 	err := w.evalQuery(r.Program, r.Object, out)
 	isDecided := err == nil && out.Decision != Conditional
 	if !isDecided && (isShared || w.subchecks.hits > 0) && !w.wasStopped() {
@@ -60,6 +62,7 @@ func (b *Batch) Check(ctx context.Context, g *Graph, v *store.View, r *Resolved,
 		out.Reads += first.Reads
 		isDecided = err == nil && out.Decision != Conditional
 	}
+
 	if isDecided && cache != nil {
 		w.offer(Subcheck{Program: r.Program, Object: r.Object}, out, w.work())
 	}

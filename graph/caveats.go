@@ -39,6 +39,7 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 	if !w.chargeRead() {
 		return value{truth: aborted}
 	}
+
 	// A caveat may take a long time and cannot be interrupted, so yield before evaluating it.
 	w.err = w.pause()
 	if !w.hasEnded() {
@@ -47,9 +48,11 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 	if w.hasEnded() {
 		return value{truth: aborted}
 	}
+
 	begun := time.Now()
 	holds, missing, err := w.evaluate(t, stored)
 	w.caveats.time += time.Since(begun)
+
 	switch {
 	case w.err != nil:
 		return value{truth: aborted}
@@ -91,6 +94,7 @@ func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, 
 				return false, nil, checkStored(t.caveat, args)
 			}
 		}
+
 		// Loop over the caveat's parameters rather than the query's context, which may be far larger.
 		for _, name := range t.caveat.Params() {
 			arg, isGiven := w.caveats.context[name]
@@ -99,10 +103,12 @@ func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, 
 			}
 		}
 	}
+
 	holds, missing, err = t.caveat.EvalQuick(args)
 	if err != schema.ErrQuickLimit { //nolint:errorlint // a hot path, and EvalQuick does not wrap this error
 		return holds, missing, err
 	}
+
 	if w.scheduler != nil {
 		begun := time.Now()
 		if cache := w.subchecks.cache; cache != nil {

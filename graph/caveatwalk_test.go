@@ -136,6 +136,7 @@ func TestCheck_CaveatsAreThreeValued(t *testing.T) {
 			group:x#member@user:ann {"age":2,"limit":1} = conditional net
 			doc:a#both@user:ann {"age":2,"limit":1} = conditional net`},
 	}
+
 	for _, tc := range tests {
 		t.Run(tc.name, func(t *testing.T) { newWorld(t, conditionalSchema, tc.tuples).expect(tc.want) })
 	}

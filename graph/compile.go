@@ -85,11 +85,13 @@ func newCompiler(pacer *pace.Pacer, s *schema.Schema, symbols *store.Symbols, t 
 	g.caveats = map[string]*schema.CompiledCaveat{}
 	g.depends.Store(&map[dependsKey]dependsOn{})
 	g.reverseIndexes.Store(&map[goal]*reverseIndex{})
+
 	c := &compiler{g: g, pacer: pacer, arrows: map[arrowID]span{}, shared: map[sharedRewrite]int32{}}
 	parts := g.lowered.Stats()
 	g.allowance = allowanceOf(parts, t.MinAllowance)
 	g.compiledBytes = parts.TreeBytes + parts.CaveatBytes
 	c.ownBytes = (parts.Relations+parts.Terms)*ownTermBytes + parts.Uses*useBytes
+
 	if err := c.declare(); err != nil {
 		return nil, err
 	}
@@ -111,6 +113,7 @@ func (c *compiler) compile() (*Graph, error) {
 			return nil, err
 		}
 	}
+
 	users := c.g.dependents(c.pacer)
 	c.g.computeReach(c.pacer, users)
 	c.g.computeCycles(c.pacer)
@@ -119,6 +122,7 @@ func (c *compiler) compile() (*Graph, error) {
 	c.pacer.Pause()
 	c.g.findFamilies(c.pacer, users)
 	c.g.findSearches(c.pacer, users)
+
 	c.g.params = paramsOf(c.g.caveats)
 	c.g.wasExpensive = make([]atomic.Bool, len(c.g.programs))
 	c.g.compiledBytes += c.g.tables.bytes() + c.g.syms.Bytes() + bytesOf(c.g.wasExpensive)
@@ -187,6 +191,7 @@ func (c *compiler) declare() error {
 		g.caveats[cav.Name] = compiled
 		g.compiledBytes += schema.EstimateRegexpMemory(cav)
 	}
+
 	for i, d := range g.lowered.Definitions {
 		c.pacer.Step(1)
 		g.typeIndex[d.Name] = int32(i)
@@ -224,6 +229,7 @@ func (c *compiler) declareShapes(p int32) error {
 		if err != nil {
 			return err
 		}
+
 		i, isKnown := index[sh.id]
 		if !isKnown {
 			i = len(shapes)
@@ -234,6 +240,7 @@ func (c *compiler) declareShapes(p int32) error {
 			return err
 		}
 	}
+
 	slices.SortStableFunc(shapes, func(a, b shape) int { return cmp.Compare(a.form, b.form) })
 	g.programs[p].shapes = span{int32(len(g.shapes)), int32(len(g.shapes) + len(shapes))}
 	g.shapes = append(g.shapes, shapes...)
@@ -248,6 +255,7 @@ func (c *compiler) newShape(p int32, t schema.TypeRestriction) (shape, error) {
 	if !ok {
 		return shape{}, fmt.Errorf("compile %s: no type %q", c.name(p), t.Type)
 	}
+
 	sh := shape{typ: typ, program: -1}
 	key := store.Shape{Type: g.types[g.programs[p].typ].sym, Relation: g.syms.Intern(g.programs[p].name), SubjectType: g.types[typ].sym}
 	switch {
@@ -262,6 +270,7 @@ func (c *compiler) newShape(p int32, t schema.TypeRestriction) (shape, error) {
 		sh.form, sh.program = userset, subjectProgram
 		key.SubjectRelation = g.syms.Intern(t.Relation)
 	}
+
 	sh.id = g.syms.InternShape(key)
 	return sh, nil
 }
@@ -427,10 +436,12 @@ func (c *compiler) arrow(p int32, e *schema.Arrow) (int32, error) {
 		// program.
 		op, round = opAll, c.round
 	}
+
 	tupleset, err := c.relation(p, e.Tupleset)
 	if err != nil {
 		return 0, err
 	}
+
 	id := arrowID{tupleset, e.Target}
 	hops, done := c.arrows[id]
 	if !done {
@@ -439,6 +450,7 @@ func (c *compiler) arrow(p int32, e *schema.Arrow) (int32, error) {
 		hops.to = int32(len(g.hops))
 		c.arrows[id] = hops
 	}
+
 	c.pacer.Step(int(hops.to - hops.from))
 	c.hopUses += int(hops.to - hops.from)
 	if len(g.hops) > maxHops || c.hopUses > maxHopUses {

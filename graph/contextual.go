@@ -216,6 +216,7 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Query, r
 	if limit := r.limits.Contextual; len(q.Contextual) > limit {
 		return &LimitError{Limit: LimitContextual, Max: limit, Used: len(q.Contextual)}
 	}
+
 	r.isSpilled = true
 	r.contextual = &contextual{byKey: map[contextualKey]*contextualTuple{}, sets: map[tupleSetID][]contextualTuple{}}
 	seen := map[tuple.Key]bool{}
@@ -226,25 +227,30 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Query, r
 		} else {
 			o = q.Overrides[i-len(q.Contextual)]
 		}
+
 		if seen[o.Key()] {
 			err := &schema.NotAllowedError{Kind: schema.DuplicateTuple, Field: "tuple", Value: o.Key().String(), Message: "is a duplicate contextual tuple"}
 			return &ContextualError{Index: i, Tuple: o.Tuple, Err: err}
 		}
 		seen[o.Key()] = true
+
 		needsPause := len(o.Context) > maxUnpausedContext || (i+1)%contextualPerPause == 0
 		if needsPause && r.Scheduler != nil {
 			if err := r.Scheduler.Pause(ctx); err != nil {
 				return err
 			}
 		}
+
 		if err := g.addContextual(v, o, r); err != nil {
 			return &ContextualError{Index: i, Tuple: o.Tuple, Err: err}
 		}
 		r.locals.addToIndex()
 	}
+
 	if err := checkContextual(ctx, v, q.Contextual, r.Scheduler); err != nil {
 		return err
 	}
+
 	// The slices have stopped growing, so pointers into them stay valid.
 	for set, tuples := range r.contextual.sets {
 		for i := range tuples {
@@ -320,11 +326,13 @@ func (g *Graph) addContextual(v store.View, o Override, r *Resolved) error {
 		}
 		added.context, added.expires = o.Context, o.ExpireTime.UnixNano()
 	}
+
 	idOf := func(object tuple.Object) store.ObjectID {
 		return r.idOf(v, g.types[g.typeIndex[object.Type]].sym, object)
 	}
 	added.object = idOf(o.Object)
 	added.subject = idOf(o.Subject.Object())
+
 	set := tupleSetID{added.object, sh.id}
 	r.contextual.shapes |= sh.id.Mask()
 	r.contextual.order = append(r.contextual.order, contextualKey{set, added.subject})

@@ -115,6 +115,7 @@ func (s *pathSearch) extend(d *derivation, u use) *derivation {
 		doubt:       d.doubt | u.doubt,
 		isTruncated: d.isTruncated,
 	}
+
 	if u.ban != nil {
 		out.bans = appendNew(out.bans, []*ban{u.ban}, s.w.g.thresholds.MaxGrantPaths, &out.isTruncated)
 	}

@@ -58,6 +58,7 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuery) (*Tree
 	if err := g.resolveObject(ctx, v, &query, &r); err != nil {
 		return nil, Cost{}, err
 	}
+
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, &r)
 	x := &expander{
@@ -68,10 +69,12 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuery) (*Tree
 		maxNodes:     cmp.Or(q.MaxNodes, defaultNodes),
 		seen:         map[atom]bool{},
 	}
+
 	tree := x.run(atom{r.Program, r.Object})
 	cost, err := Cost{Steps: x.steps, Reads: w.reads}, x.err
 	w.end()
 	walks.Put(w)
+
 	if err != nil {
 		return nil, cost, fmt.Errorf("expand: %w", err)
 	}
@@ -160,6 +163,7 @@ func (x *expander) fill(p pending, follow bool) {
 		x.arrow(t, rest, a, follow)
 		return
 	}
+
 	t.Object, t.Relation = x.w.object(a.object), pr.name
 	if x.seen[a] || (x.isShallow && x.steps > 0) {
 		t.Kind = TreeSeen
@@ -167,6 +171,7 @@ func (x *expander) fill(p pending, follow bool) {
 	}
 	x.seen[a] = true
 	x.steps++
+
 	t.Kind, t.Text = TreeRelation, pr.describe()
 	if pr.source.IsPermission() {
 		t.Kind = TreePermission
@@ -184,6 +189,7 @@ func (x *expander) rewrite(e schema.Expr, a atom, follow bool) *Tree {
 	if e != nil {
 		t.Text = clip(schema.PrintExpr(e))
 	}
+
 	switch e := e.(type) {
 	case *schema.Ref:
 		t.Text = ""
@@ -260,16 +266,19 @@ func (x *expander) read(leaves []leaf, n store.ObjectID, sh *shape, program int3
 	if !x.canContinue() {
 		return leaves
 	}
+
 	for s := range x.w.inspectTupleSet(n, sh) {
 		if !s.isVisible() {
 			continue
 		}
+
 		t := x.add(&Tree{Kind: TreeSubject, Tuple: x.w.tupleOf(n, sh, &s)})
 		x.contextBytes += len(t.Tuple.Context)
 		if x.contextBytes > MaxShownContexts && t.Tuple.Context != "" {
 			t.Tuple.Context = tuple.OmittedContext
 		}
 		x.setCaveat(t, s.value)
+
 		to := atom{program, s.subject}
 		if t.Caveat == CaveatFails {
 			// A tuple with a false caveat is shown but not followed.
@@ -280,6 +289,7 @@ func (x *expander) read(leaves []leaf, n store.ObjectID, sh *shape, program int3
 			break
 		}
 	}
+
 	// The loop ends early if the walk fails. canContinue records that error.
 	x.canContinue()
 	return leaves

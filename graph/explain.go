@@ -58,6 +58,7 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Query) (*Explanati
 	if err != nil && !hasReasons(err) {
 		return &Explanation{TotalReads: a.Reads}, err
 	}
+
 	e := &Explanation{
 		Object:     q.Object,
 		Permission: q.Permission,
@@ -73,6 +74,7 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Query) (*Explanati
 	if err != nil {
 		e.Err = err.Error()
 	}
+
 	x := newExplainer(ctx, g, v, &r, e.Subjects)
 	if err == nil {
 		// The check succeeded, so the depth limit did not affect it. Lift the limit so that it hides no
@@ -80,10 +82,12 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Query) (*Explanati
 		x.w.limits.Depth = math.MaxInt32
 	}
 	x.isDeep = errors.As(err, new(*LimitError))
+
 	e.Root = x.run(atom{r.Program, r.Object}, e)
 	e.IsPartial = x.isTruncated || x.isPartial()
 	e.TotalReads = e.Reads + x.reads()
 	x.end()
+
 	if x.err != nil {
 		return &Explanation{TotalReads: e.TotalReads}, fmt.Errorf("explain: %w", x.err)
 	}

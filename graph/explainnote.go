@@ -52,6 +52,7 @@ func (x *explainer) markUnproved(s *Step, a atom) {
 func (x *explainer) absentNote(a atom, c *chooser) string {
 	// With more subjects than this, the note gives their number instead of their names.
 	const limit = 5
+
 	var names []string
 	w := x.w
 	shapes := w.g.programs[a.program].shapes
@@ -71,6 +72,7 @@ func (x *explainer) absentNote(a atom, c *chooser) string {
 			names = append(names, x.unnamed(typ, c.named)...)
 		}
 	}
+
 	switch n := len(names); n {
 	case 0:
 		return ""
@@ -130,6 +132,8 @@ func (x *explainer) caveat(sh *shape, t *tuple.Tuple, f *inspectedTuple) *Caveat
 	c := sh.caveatOf(t)
 	var s Step
 	x.setOutcome(&s, exactly(f.value))
+
+	// Merge the two contexts. The stored one comes last, because its values take precedence.
 	args := map[string]any{}
 	// The context was validated when the tuple was written.
 	stored, _ := tuple.DecodeContext([]byte(t.Context))
@@ -140,11 +144,13 @@ func (x *explainer) caveat(sh *shape, t *tuple.Tuple, f *inspectedTuple) *Caveat
 			}
 		}
 	}
+
 	for name, v := range args {
 		if n := len(canonical(v)); n > maxValue {
 			args[name] = "(" + numfmt.Thousands(n) + " bytes)"
 		}
 	}
+
 	return &CaveatUse{
 		Name:       t.Caveat,
 		Expression: clip(c.Body()),

@@ -62,6 +62,7 @@ func (x *explainer) nearTuples(set tupleSetKey, program int32) []inspectedTuple 
 	if near == nil {
 		return nil
 	}
+
 	tuples := x.tuplesFoundBy(near, set)
 	possible := x.completeSearch(set, program)
 	rank := func(t inspectedTuple) int {
@@ -143,6 +144,7 @@ func (x *explainer) nearMissSearch(program int32) *reverseSearch {
 func (x *explainer) tuplesFoundBy(s *reverseSearch, set tupleSetKey) (tuples []inspectedTuple) {
 	w, sh := x.w, &x.w.g.shapes[set.shape]
 	defer func() { w.memory.kept += len(tuples) * explainedTupleBytes }()
+
 	if x.maxLen(set) <= len(s.objects) {
 		for _, t := range x.tupleSet(set.object, set.shape) {
 			x.scan()
@@ -152,6 +154,7 @@ func (x *explainer) tuplesFoundBy(s *reverseSearch, set tupleSetKey) (tuples []i
 		}
 		return tuples
 	}
+
 	// Reproduce the order of a scan: contextual tuples first, then stored tuples from newest to oldest.
 	if w.contextual != nil {
 		contextual := w.contextual.tupleSet(set.object, sh.id)
@@ -161,6 +164,7 @@ func (x *explainer) tuplesFoundBy(s *reverseSearch, set tupleSetKey) (tuples []i
 			}
 		}
 	}
+
 	firstStored := len(tuples)
 	sequence := map[store.ObjectID]uint32{}
 	for _, subject := range s.objects {
@@ -171,6 +175,7 @@ func (x *explainer) tuplesFoundBy(s *reverseSearch, set tupleSetKey) (tuples []i
 	}
 	// Tuples are missing if the walk has stopped. canContinue records the reason.
 	x.canContinue()
+
 	slices.SortFunc(tuples[firstStored:], func(a, b inspectedTuple) int { return cmp.Compare(sequence[b.subject], sequence[a.subject]) })
 	return tuples
 }

@@ -28,6 +28,7 @@ func (x *explainer) show(root atom) *Step {
 		s = x.atom(root, position{})
 		return x.stepCount < x.w.g.thresholds.MaxSteps
 	}
+
 	const unlimited = math.MaxInt32
 	for _, sideLevels := range []int{unlimited, 16, 8, 4, 2, 1, 0} {
 		if fits(unlimited, sideLevels) {
@@ -54,6 +55,7 @@ func (x *explainer) atom(a atom, pos position) *Step {
 	if x.err == nil {
 		x.err = x.w.pause()
 	}
+
 	p := &x.w.g.programs[a.program]
 	s := &Step{Kind: StepRelation, Object: x.w.object(a.object), Relation: p.name, Text: p.describe()}
 	if p.source.IsPermission() {
@@ -62,6 +64,7 @@ func (x *explainer) atom(a atom, pos position) *Step {
 	if p.source.IsHelper() {
 		s = &Step{Kind: StepArrow, Text: s.Text}
 	}
+
 	if x.w.member(a.program, a.object).truth == allowed {
 		s.Kind, s.Outcome = StepMember, OutcomeAllowed
 		return s
@@ -69,6 +72,7 @@ func (x *explainer) atom(a atom, pos position) *Step {
 	if !x.w.canGrant(a.program) {
 		return x.unreachable(s)
 	}
+
 	b := x.decide(a, pos.depth)
 	x.setOutcome(s, b)
 	switch {
@@ -121,15 +125,18 @@ func (x *explainer) part(a atom, e schema.Expr, pos position) *Step {
 	if ref, ok := e.(*schema.Ref); ok {
 		return x.atom(x.resolveRef(a, ref), pos)
 	}
+
 	x.stepCount++
 	s := &Step{Text: clip(schema.PrintExpr(e))}
 	x.setOutcome(s, x.evaluatePart(a, e, pos))
+
 	// explainer.atom stops descending at MaxSteps. This second limit cuts off a single huge expression.
 	if x.stepCount >= 2*x.w.g.thresholds.MaxSteps {
 		s.Kind, s.Note = StepSkipped, noteFull
 		x.isTruncated = true
 		return s
 	}
+
 	switch e := e.(type) {
 	case *schema.Nil:
 		s.Kind = StepNil
@@ -249,18 +256,21 @@ func (x *explainer) direct(s *Step, a atom, e schema.Expr, pos position) {
 func (x *explainer) tuples(s *Step, a atom, e schema.Expr, pos position) {
 	t := x.topEdges(a, e, pos.depth)
 	s.Note = cmp.Or(s.Note, t.note)
+
 	for i := range t.edges {
 		f := &t.edges[i]
 		below := pos
 		if sideLevel := x.levels - x.sideLevels; sideLevel > pos.level && s.Kind != StepAll && x.isSideBranch(t, f) {
 			below.level = sideLevel
 		}
+
 		child := x.tuple(a, f, below)
 		s.Children = append(s.Children, child)
 		if len(child.Children) > 0 {
 			x.addGrant(s, child.Children[0], x.definition(f.to), f.depth)
 		}
 	}
+
 	if t.rest != "" {
 		x.isTruncated = true
 		x.stepCount++

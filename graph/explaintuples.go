@@ -76,11 +76,13 @@ func (x *explainer) eachUserset(a atom, shape int32, depth int, yield func(f edg
 			yield(x.edgeOf(&s, shape, sh.program, depth))
 		}
 	}
+
 	for i := range w.subjects {
 		if s := &w.subjects[i]; s.Program == sh.program {
 			yieldNamed(s.ID)
 		}
 	}
+
 	if c, ok := w.groupsOf(sh.program); ok {
 		for _, m := range w.groups.all[c.from:c.to] {
 			if m.program == sh.program {
@@ -89,6 +91,7 @@ func (x *explainer) eachUserset(a atom, shape int32, depth int, yield func(f edg
 		}
 		return
 	}
+
 	set := x.possibleTuples(tupleSetKey{a.object, shape}, sh.program)
 	for i := range set {
 		yield(x.edgeOf(&set[i], shape, sh.program, depth))
@@ -193,6 +196,7 @@ func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 	if t, known := x.tops[part{a, e}]; known {
 		return t
 	}
+
 	t := &topEdges{}
 	arrow, isArrow := e.(*schema.Arrow)
 	c := chooser{x: x, isMin: isArrow && arrow.All}
@@ -203,6 +207,7 @@ func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 			x.eachDirect(a, depth, read, c.add)
 		}
 	}
+
 	if c.isMin {
 		offer(x.allTuples)
 	} else {
@@ -216,6 +221,7 @@ func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 		offer(x.possibleTuples)
 		offer(x.firstTuples)
 	}
+
 	if !isArrow {
 		t.note = x.absentNote(a, &c)
 	} else if c.n == 0 {
@@ -226,6 +232,7 @@ func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 		// A tuple that has not been read may still exist.
 		t.note, t.rest = "", noteReadLimit
 	}
+
 	x.tops[part{a, e}] = t
 	return t
 }
@@ -258,11 +265,13 @@ func (c *chooser) add(f edge) {
 		}
 		c.seen[key] = true
 	}
+
 	c.n++
 	if l := f.bounds.high.truth; len(c.best[l]) < c.x.w.g.thresholds.MaxShown {
 		c.best[l] = append(c.best[l], f)
 	}
 	c.counts[c.x.outcome(f.bounds)]++
+
 	if n := len(c.shapes); n == 0 || c.shapes[n-1] != f.shape {
 		c.shapes = append(c.shapes, f.shape)
 	}

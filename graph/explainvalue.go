@@ -120,6 +120,7 @@ func newExplainer(ctx context.Context, g *Graph, v store.View, r *Resolved, subj
 	w.reusesMemo, w.narrowing.isExplaining = true, true
 	w.limits.Reads = min(w.limits.Reads, g.thresholds.MaxExplained)
 	w.schedulePause()
+
 	return &explainer{
 		w:          w,
 		subjects:   subjects,
@@ -172,6 +173,7 @@ func (x *explainer) decide(a atom, depth int) bounds {
 	if !x.canContinue() {
 		return exactly(value{truth: aborted})
 	}
+
 	w := x.w
 	w.depth = depth
 	b := exactly(w.call(a.program, a.object))
@@ -180,6 +182,7 @@ func (x *explainer) decide(a atom, depth int) bounds {
 		w.solver, w.cycle = nil, value{}
 		w.memo.reset()
 	}
+
 	if b.low.truth == aborted {
 		// canContinue records why the walk has stopped.
 		x.canContinue()
@@ -209,10 +212,12 @@ func (x *explainer) solve(a atom, depth int) bounds {
 	if b, solved := x.solved[a]; solved {
 		return b
 	}
+
 	w.depth = depth
 	if v := w.solve(a.program, a.object); v.truth == aborted {
 		return exactly(v)
 	}
+
 	for i, e := range w.memo.entries {
 		low, high := w.solver.lows[i], w.solver.highs[i]
 		if low.truth == high.truth {
@@ -276,6 +281,7 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 	default: // *schema.This or nil
 		x.eachDirect(a, depth, x.possibleTuples, func(f edge) { out = out.or(f.bounds) })
 	}
+
 	if !x.canContinue() {
 		return exactly(value{truth: aborted})
 	}

@@ -110,6 +110,7 @@ func (c *factCollector) addConstraints() {
 	if w.contextual == nil {
 		return
 	}
+
 	single, symbols := w.view.SingleRelations(), w.view.Symbols()
 	var ancestors []store.ObjectID
 	for _, k := range w.contextual.order {
@@ -121,6 +122,7 @@ func (c *factCollector) addConstraints() {
 			ancestors = append(ancestors, k.subject)
 		}
 	}
+
 	for visited := map[store.ObjectID]bool{}; len(ancestors) > 0; ancestors = ancestors[1:] {
 		n := ancestors[0]
 		if visited[n] {

@@ -50,11 +50,13 @@ func (c *compiler) storedOf(p int32) *storedTerms {
 		return t
 	}
 	t.done = true
+
 	shapes := g.programs[p].shapes
 	firstUserset := shapes.from
 	for firstUserset < shapes.to && g.shapes[firstUserset].form != userset {
 		firstUserset++
 	}
+
 	if shapes.from < firstUserset {
 		t.probe = c.add(rewrite{opProbe, span{shapes.from, firstUserset}}) + 1
 	}
@@ -73,6 +75,7 @@ func (c *compiler) flatten(terms []int32, p int32, e schema.Expr, inUnion bool) 
 	var err error
 	c.visits++
 	c.pacer.Step(1)
+
 	switch e := e.(type) {
 	case *schema.Ref:
 		return c.inline(terms, p, e, inUnion)
@@ -109,6 +112,7 @@ func (c *compiler) inline(terms []int32, p int32, e *schema.Ref, inUnion bool) (
 	if err != nil || (inUnion && c.inlined[q] == c.round) {
 		return terms, err
 	}
+
 	isStored := c.g.programs[q].source.Rewrite == nil
 	isSpent := c.visits >= c.g.thresholds.MaxVisits
 	var canInline bool
@@ -121,6 +125,7 @@ func (c *compiler) inline(terms []int32, p int32, e *schema.Ref, inUnion bool) (
 	if !canInline {
 		return append(terms, c.share(rewrite{opCall, span{q, 0}}, 0)), nil
 	}
+
 	if inUnion {
 		c.inlined[q] = c.round
 		c.inlines++
@@ -180,6 +185,7 @@ func (c *compiler) addRefs(p int32, e schema.Expr, found *[]int32) {
 func (c *compiler) union(terms []int32) int32 {
 	c.unions++
 	c.termOf = append(c.termOf, make([]int32, len(c.g.rewrites)-len(c.termOf))...)
+
 	kept, arrows := terms[:0], 0
 	for _, i := range terms {
 		if c.termOf[i] == c.unions {
@@ -191,9 +197,11 @@ func (c *compiler) union(terms []int32) int32 {
 			arrows++
 		}
 	}
+
 	if arrows > 1 {
 		kept = c.withoutCovered(kept, arrows)
 	}
+
 	switch len(kept) {
 	case 0:
 		return c.share(rewrite{op: opNil}, 0)

@@ -55,10 +55,12 @@ func (g *Graph) Grants(ctx context.Context, v store.View, q *Query, limit int) (
 	if err != nil || a.Decision == Denied {
 		return Grants{Reads: a.Reads}, err
 	}
+
 	x := newExplainer(ctx, g, v, &r, q.Subjects)
 	defer x.end()
 	// The check succeeded, so the depth limit did not affect it. Lift the limit so that it hides no grants.
 	x.w.limits.Depth = math.MaxInt32
+
 	out := x.grants(atom{r.Program, r.Object}, a.Decision, limit)
 	reads := a.Reads + x.reads()
 	if x.err != nil {
@@ -75,8 +77,10 @@ func (x *explainer) grants(root atom, decision Decision, limit int) Grants {
 	if first == nil || (decision == Allowed && !first.isCertain()) {
 		return out
 	}
+
 	var list []*derivation
 	list, out.HasMore = x.deriveAll(x.definition(root), first, limit)
+
 	tuples := 0
 	for i, d := range list {
 		isDoubtful := d.doubt&byFailure != 0 || d.isTruncated
@@ -84,6 +88,7 @@ func (x *explainer) grants(root atom, decision Decision, limit int) Grants {
 			out.HasMore = true
 			continue
 		}
+
 		grant := x.grantOf(d)
 		for _, path := range slices.Concat(grant.Paths, grant.Excluded) {
 			tuples += len(path)
@@ -92,6 +97,7 @@ func (x *explainer) grants(root atom, decision Decision, limit int) Grants {
 			out.HasMore = true
 			break
 		}
+
 		out.HasMore = out.HasMore || isDoubtful || grant.Truncated
 		out.List = append(out.List, *grant)
 	}

@@ -57,6 +57,7 @@ func (g *Graph) findFamilies(pacer *pace.Pacer, users [][]int32) {
 		isGroup[p] = g.programs[p].source.Rewrite == nil && !slices.ContainsFunc(g.shapesOf(int32(p)), allowsTraits)
 	}
 	spreadFalse(isGroup, users)
+
 	for p := range g.programs {
 		if isGroup[p] {
 			for i := g.programs[p].shapes.from; i < g.programs[p].shapes.to; i++ {
@@ -66,6 +67,7 @@ func (g *Graph) findFamilies(pacer *pace.Pacer, users [][]int32) {
 			}
 		}
 	}
+
 	for p := range g.programs {
 		if isGroup[p] {
 			family := g.familyOf(pacer, int32(p))
@@ -243,11 +245,13 @@ func (w *walk) addParents(from int, p int32, sh *shape, subject store.ObjectID) 
 	if !w.chargeRead() {
 		return false
 	}
+
 	plain, ok := w.view.PlainObjects(subject, sh.id, w.g.thresholds.MaxGroups+1, w.groups.found[:0])
 	w.groups.found = plain
 	if !ok {
 		return w.addAllParents(from, p, sh, subject)
 	}
+
 	if !w.chargeReads(len(plain)) {
 		return false
 	}

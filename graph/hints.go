@@ -26,6 +26,7 @@ func (g *Graph) withSwapHint(err error, objectID string, subjects ...tuple.Subje
 	if !ok || unknown.Field != permissionField || len(subjects) != 1 || objectID == tuple.Wildcard {
 		return err
 	}
+
 	s := subjects[0]
 	typ, isKnown := g.typeIndex[s.Type]
 	if !isKnown || s.IsWildcard() || (s.Relation != "" && s.Relation != tuple.NonUserset) {
@@ -34,6 +35,7 @@ func (g *Graph) withSwapHint(err error, objectID string, subjects ...tuple.Subje
 	if _, hasPermission := g.types[typ].relations[unknown.Value]; !hasPermission {
 		return err
 	}
+
 	hint := fmt.Sprintf("type %q has it, so the object and the subject may be swapped", g.types[typ].name)
 	if unknown.Hint != "" {
 		hint += "; or " + unknown.Hint

@@ -40,6 +40,7 @@ func (w *walk) inspectTupleSet(n store.ObjectID, sh *shape) iter.Seq[inspectedTu
 				}
 			}
 		}
+
 		if isLocal(n) {
 			return
 		}
@@ -110,6 +111,7 @@ func (w *walk) tupleOf(n store.ObjectID, sh *shape, s *inspectedTuple) *tuple.Tu
 	if sh.form == userset {
 		t.Subject.Relation = symbols.Name(key.SubjectRelation)
 	}
+
 	switch {
 	case s.contextual == nil && s.caveat != 0:
 		name, context := w.view.Caveat(s.caveat)

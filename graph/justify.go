@@ -229,6 +229,7 @@ func (c *circuit) run(root claim) {
 		if !c.w.chargeRead() {
 			return
 		}
+
 		g := c.queue[i]
 		c.addInputs(g)
 		if c.advance(g) {
@@ -239,6 +240,7 @@ func (c *circuit) run(root claim) {
 			return
 		}
 	}
+
 	for _, g := range c.queue {
 		c.settle(g)
 	}
@@ -287,12 +289,14 @@ func (c *circuit) connect(g *gate, i int) bool {
 func (c *circuit) turnOn(first *gate) {
 	first.isOn = true
 	c.settle(first)
+
 	for todo := []*gate{first}; len(todo) > 0; todo = todo[1:] {
 		for _, out := range todo[0].outputs {
 			g := out.to
 			if g.isOn {
 				continue
 			}
+
 			g.deciding = out.input
 			if g.isAnd {
 				g.deciding++
@@ -300,6 +304,7 @@ func (c *circuit) turnOn(first *gate) {
 					continue
 				}
 			}
+
 			g.isOn = true
 			c.settle(g)
 			todo = append(todo, g)

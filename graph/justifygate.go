@@ -221,12 +221,14 @@ func (j *justifier) addTargets(g *gate, sh *shape, program int32) {
 		j.addTupleSet(g, sh, sameCircuit, program)
 		return
 	}
+
 	w, first := j.w, len(g.inputs)
 	for set, read := w.tupleSet(g.object, sh), 0; w.nextOrInvisible(&set) && !w.hasEnded(); read++ {
 		var found *reverseSearch
 		if !w.narrowing.isIdle() {
 			found = w.narrow(goal(program))
 		}
+
 		switch {
 		case found != nil && read >= len(found.objects):
 			g.inputs = g.inputs[:first]

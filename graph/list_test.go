@@ -127,6 +127,7 @@ func TestList_Rules(t *testing.T) {
 			doc:?#see@user:ann =
 			doc:a#see@user:? =`},
 	}
+
 	for _, tc := range tests {
 		t.Run(tc.name, func(t *testing.T) { newWorld(t, basic, tc.tuples).expectLists(tc.want) })
 	}

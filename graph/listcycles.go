@@ -20,10 +20,12 @@ func (g *Graph) computeCycles(pacer *pace.Pacer) {
 		}
 		return targets
 	})
+
 	components := make([]int, len(g.programs))
 	for p := range components {
 		components[p] = finder.Component(int32(p))
 	}
+
 	g.cyclic = make([]bool, len(g.rewrites))
 	negative := map[int]bool{} // the components that contain a negative edge
 	for p := range g.programs {
@@ -34,6 +36,7 @@ func (g *Graph) computeCycles(pacer *pace.Pacer) {
 			}
 		}
 	}
+
 	for p := range g.programs {
 		g.programs[p].isCyclic = negative[components[p]]
 		body := g.programs[p].rewrites
@@ -104,6 +107,7 @@ func (l *objectList) fromTupleset(edge *reverseEdge, hops span) {
 				}
 			}
 		}
+
 		symbols := l.view.Symbols()
 		key := symbols.Shape(shape)
 		f := tuple.Filter{Type: symbols.Name(key.Type), Relation: symbols.Name(key.Relation)}
@@ -111,6 +115,7 @@ func (l *objectList) fromTupleset(edge *reverseEdge, hops span) {
 			l.reader.skip(store.ScanStep)
 			return l.reader.err
 		}
+
 		if !l.canContinue() {
 			return
 		}

@@ -49,6 +49,7 @@ func (l *list) finishDecision(d *decider) {
 	l.reader.skipped += w.skipped
 	l.reader.caveats.time += w.caveats.time
 	l.reader.chargeReads(w.reads)
+
 	if l.reader.err == nil {
 		l.reader.err = l.reader.checkCaveatTime()
 	}
@@ -68,6 +69,7 @@ func (l *list) finishDecision(d *decider) {
 		// stopped it, the list must end too, and pause returns that error.
 		l.reader.err = l.reader.pause()
 	}
+
 	d.warm = w.isReusable()
 	if !d.warm {
 		w.reset()

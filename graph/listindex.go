@@ -52,11 +52,13 @@ func (g *Graph) reverseIndexOf(to goal) *reverseIndex {
 	if index := known[to]; index != nil {
 		return index
 	}
+
 	built := g.buildReverseIndex(to, func(i int32) int32 { return g.operandsOf(i)[0] })
 	size := built.bytes()
 	for _, index := range known {
 		size += index.bytes()
 	}
+
 	// Update a copy of the cache, so that readers never wait.
 	next := map[goal]*reverseIndex{to: built}
 	if size <= g.allowance {
@@ -176,6 +178,7 @@ func (b *reverseIndexBuilder) add(from source, edge reverseEdge) {
 		edges[i].guarded = edges[i].guarded && edge.guarded
 		return
 	}
+
 	b.seen[key] = len(edges)
 	b.index.size++
 	edges = append(edges, edge)
@@ -220,6 +223,7 @@ func (b *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
 	for b.g.rewrites[i].op == opExclusion {
 		i, guarded = b.g.rewrites[i].from, true
 	}
+
 	g, r := b.g, b.g.rewrites[i]
 	switch r.op {
 	case opSelf:

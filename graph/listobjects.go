@@ -162,6 +162,7 @@ func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 		l.follow(l.index.usersets[s.Program], s.ID, from)
 		return
 	}
+
 	edges := l.index.subjects[s.Type]
 	for i := range edges {
 		edge := &edges[i]
@@ -190,6 +191,7 @@ func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
 		// No tuple names this subject.
 		return
 	}
+
 	from.steps = from.deeper(0, 1)
 	if edge.hop {
 		from.steps = from.deeper(1, 0)
@@ -200,6 +202,7 @@ func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
 		}
 		return
 	}
+
 	sh, reader := &l.g.shapes[edge.shape], l.reader
 	if !l.canContinue() || !reader.chargeRead() {
 		return
@@ -207,6 +210,7 @@ func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
 	if !l.stepContextual(edge, sh, n, from) || isLocal(n) {
 		return
 	}
+
 	it := l.view.Reverse(n, sh.id)
 	for reader.step(&it) {
 		if !reader.chargeRead() {
@@ -258,6 +262,7 @@ func (l *objectList) addState(edge *reverseEdge, n store.ObjectID, from origin) 
 		l.addFinal(n, edge.guarded, from.certain)
 		return
 	}
+
 	index := l.states.findOrAdd(edge.target, n)
 	s := &l.states.entries[index]
 	switch {
@@ -273,6 +278,7 @@ func (l *objectList) addState(edge *reverseEdge, n store.ObjectID, from origin) 
 	case s.mark != isOpen || !from.certain || edge.guarded:
 		return
 	}
+
 	s.steps = from.steps
 	if from.certain {
 		l.allow(index)

@@ -40,19 +40,23 @@ func (l *subjectList) run(ctx context.Context, g *Graph, v store.View, q *Subjec
 		l.r = Resolved{}
 		return Cost{}, err
 	}
+
 	l.begin(ctx, g, v, yield, wanted)
 	l.current = certain
 	l.wildcard, l.wildcardListed = false, false
 	l.exceptions, l.attachesExceptions = q.Exceptions || q.AttachExceptions, q.AttachExceptions
 	l.omitsConditional = q.OmitsConditional
+
 	l.runSubjects()
 	l.yieldHeld()
+
 	a, err := l.end(&l.unnamed, &l.named)
 	cost := Cost{Steps: a.Steps, Reads: a.Reads}
 	l.common, l.operands = decisionKey{}, nil
 	for i := range l.todo {
 		l.todo[i].reset()
 	}
+
 	if err != nil {
 		return cost, fmt.Errorf("list subjects: %w", err)
 	}
@@ -252,6 +256,7 @@ func (l *subjectList) followRewrite(i int32, n store.ObjectID, c certainty, s st
 	if !l.canContinue() || !l.reader.reaches(i) {
 		return
 	}
+
 	switch r.op {
 	case opSelf:
 		if l.program < 0 && r.from == l.typ {
@@ -314,6 +319,7 @@ func (l *subjectList) intersection(i int32, n store.ObjectID, c certainty, s ste
 			return
 		}
 	}
+
 	if !l.g.cyclic[i] {
 		first := slices.Index(operands, l.narrowOperand(i, n))
 		for j := range operands {
@@ -323,6 +329,7 @@ func (l *subjectList) intersection(i int32, n store.ObjectID, c certainty, s ste
 			}
 		}
 	}
+
 	for _, k := range operands {
 		l.followRewrite(k, n, c, s)
 	}
@@ -349,6 +356,7 @@ func (l *subjectList) probe(shapes span, n store.ObjectID, c certainty) {
 		if sh.typ != l.typ || l.program >= 0 || l.reader.isAbsent(n, sh) {
 			continue
 		}
+
 		for set := l.reader.tupleSet(n, sh); l.canContinue() && l.reader.next(&set); {
 			switch {
 			case set.value.truth == denied:
@@ -398,22 +406,26 @@ func (l *subjectList) decideUnnamed() {
 	if l.program >= 0 || !l.canContinue() {
 		return
 	}
+
 	a, err := l.decide(&l.unnamed, l.r.Program, l.r.Object, 0)
 	l.common = decisionKey{decision: a.Decision, missing: a.Missing, err: err}
 	l.wildcardListed = err != nil || a.Decision != Denied
 	if !l.wildcardListed || !l.canContinue() {
 		return
 	}
+
 	l.flush()
 	l.position++
 	if l.position <= l.skip || l.stopped {
 		return
 	}
+
 	result := Listed{ID: tuple.Wildcard, Decision: a.Decision, Missing: a.Missing, Err: err}
 	if isOmitted := l.omitsConditional && err == nil && a.Decision == Conditional; !l.attachesExceptions || isOmitted {
 		l.emit(result)
 		return
 	}
+
 	result.Position, result.Choices = l.position, l.choices
 	l.held = heldWildcard{Listed: result, isCollecting: true}
 	l.held.excluded.reset()
@@ -488,10 +500,12 @@ func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	if !isRequested {
 		return
 	}
+
 	got := l.common
 	if !l.held.covers(n) {
 		got = l.checkNamed(n)
 	}
+
 	// Even if n and "*" are both conditional, some context may allow "*" but deny n. This holds however n was
 	// reached, because another tuple may revoke what that path grants.
 	isException := l.exceptions && l.common.decision != Denied && got.decision != Allowed
@@ -499,6 +513,7 @@ func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	if !l.canContinue() || (l.wildcardListed && isCoveredByWildcard) {
 		return
 	}
+
 	if l.held.isCollecting && (got.err != nil || got.decision != Allowed) {
 		l.exclude(n)
 	}
@@ -536,6 +551,7 @@ func (g *Graph) canExclude(root int32) (found bool) {
 			continue
 		}
 		seen[p] = true
+
 		g.eachPart(g.programs[p].body, false, func(_ int32, r rewrite) {
 			switch r.op {
 			case opExclusion:

@@ -140,6 +140,7 @@ func (w *walk) lookup(index int32) (v value, known bool) {
 			e.decision = m.decision
 		}
 	}
+
 	switch {
 	case e.state == final && fits:
 		// The value can be used as it is.
@@ -158,6 +159,7 @@ func (w *walk) lookup(index int32) (v value, known bool) {
 		e.state, e.value = stale, value{}
 		return value{}, false
 	}
+
 	m.truncated = m.truncated || e.truncated
 	return e.value, true
 }
@@ -169,12 +171,14 @@ func (w *walk) fixpoint(index int32) value {
 	m := &w.memo
 	mark := len(m.provisional)
 	outerLow, outerTruncated := m.low, m.truncated
+
 	e := &m.entries[index]
 	program, n := e.program, e.object
 	e.state, e.position = inProgress, int32(len(m.stack))
 	e.stratum, e.depth = m.stratum, int32(w.depth)
 	e.decision = m.decision
 	m.stack = append(m.stack, index)
+
 	var v value
 	for again := true; again; {
 		w.steps++
@@ -184,6 +188,7 @@ func (w *walk) fixpoint(index int32) value {
 		if v.truth == aborted {
 			return v
 		}
+
 		e = &m.entries[index]
 		v = or(e.value, v)
 		again = e.read && e.value.risesTo(v)
@@ -193,6 +198,7 @@ func (w *walk) fixpoint(index int32) value {
 			again = v.truth != allowed
 		}
 	}
+
 	m.stack = m.stack[:len(m.stack)-1]
 	m.complete(index, mark)
 	m.low = min(outerLow, m.low)
@@ -226,6 +232,7 @@ func (m *memo) complete(index int32, mark int) {
 		// The branch that was cut off could not have changed this value.
 		m.truncated = false
 	}
+
 	e.state, e.truncated = final, m.truncated
 	switch {
 	case m.low < e.position:
@@ -237,6 +244,7 @@ func (m *memo) complete(index int32, mark int) {
 	case len(m.provisional) > mark:
 		m.finalize(index, mark)
 	}
+
 	if m.low >= e.position {
 		m.low = noLow
 	}
@@ -251,6 +259,7 @@ func (m *memo) finalize(index int32, mark int) {
 		e := &m.entries[i]
 		truncated = truncated || (e.state == provisional && e.low >= head.position && e.truncated)
 	}
+
 	waiting := m.provisional[:mark]
 	for _, i := range m.provisional[mark:] {
 		switch e := &m.entries[i]; {
@@ -263,6 +272,7 @@ func (m *memo) finalize(index int32, mark int) {
 		}
 	}
 	m.provisional = waiting
+
 	if head.value.truth == conditional || head.value.truth == failed {
 		head.truncated, m.truncated = truncated, truncated
 	}

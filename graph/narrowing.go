@@ -153,6 +153,7 @@ func (w *walk) anyTarget(n store.ObjectID, sh *shape, program int32) value {
 			return out
 		}
 	}
+
 	for set, read := w.tupleSet(n, sh), 0; w.nextOrInvisible(&set); read++ {
 		if !w.narrowing.isIdle() {
 			switch s := w.narrow(goal(program)); {
@@ -168,6 +169,7 @@ func (w *walk) anyTarget(n store.ObjectID, sh *shape, program int32) value {
 				continue
 			}
 		}
+
 		out = or(out, w.evalTarget(&set, program))
 		if out.isSettled() {
 			break
@@ -195,6 +197,7 @@ func (w *walk) narrow(to goal) *reverseSearch {
 	if w.narrowing.isOff || w.solver != nil || w.hasEnded() {
 		return nil
 	}
+
 	credit := w.g.thresholds.CreditPerTuple
 	if w.narrowing.root.isDue(w) {
 		// This search and the root search share the credit, so that together they make at most twice the
@@ -204,6 +207,7 @@ func (w *walk) narrow(to goal) *reverseSearch {
 		w.searchForRoot()
 		w.subchecks.excluded += w.work() - before
 	}
+
 	s := w.searchFor(to)
 	w.runSearch(s, credit)
 	if e := &w.narrowing; e.memory.rejection != nil && !w.hasEnded() {
@@ -212,6 +216,7 @@ func (w *walk) narrow(to goal) *reverseSearch {
 		e.memory.release()
 		return nil
 	}
+
 	if !s.isUsable() {
 		return nil
 	}
@@ -238,6 +243,8 @@ func (w *walk) searchFor(to goal) *pacedSearch {
 	if !isNew {
 		return e.searches[at]
 	}
+
+	// Reuse a search that an earlier query left in the slice's spare capacity, if there is one.
 	if len(e.searches) == cap(e.searches) {
 		e.searches = append(e.searches, nil)
 	}
@@ -245,6 +252,7 @@ func (w *walk) searchFor(to goal) *pacedSearch {
 	if e.searches[at] == nil {
 		e.searches[at] = new(pacedSearch)
 	}
+
 	s := e.searches[at]
 	s.searchAccount = searchAccount{goal: to, credit: -w.g.thresholds.IdleCredit, nextChoice: w.g.thresholds.FirstChoice}
 	switch {
@@ -274,6 +282,7 @@ func (w *walk) runSearch(s *pacedSearch, credit int) {
 		default:
 			w.chooseAgain(s)
 		}
+
 		s.credit -= w.searchReads - before
 		s.spent += w.searchReads - before
 		// A step that was interrupted may have missed a tuple, so the search can no longer be trusted.

@@ -57,6 +57,7 @@ func (w *walk) solve(program int32, n store.ObjectID) value {
 	w.solver = s
 	w.memo.reset()
 	w.solverValue(program, n)
+
 	for changed := true; changed; {
 		changed = false
 		for _, high := range []bool{false, true} {
@@ -67,6 +68,7 @@ func (w *walk) solve(program int32, n store.ObjectID) value {
 			changed = changed || rose
 		}
 	}
+
 	low, high := s.lows[0], s.highs[0]
 	if low.truth != high.truth {
 		return w.cycle
@@ -89,6 +91,7 @@ func (w *walk) solverValue(program int32, n store.ObjectID) value {
 		s.lows = append(s.lows, value{truth: denied})
 		s.highs = append(s.highs, value{truth: allowed})
 	}
+
 	index, _ := m.entry(program, n)
 	switch {
 	case !s.fixed:
@@ -108,12 +111,14 @@ func (w *walk) round(high bool) (changed, ok bool) {
 	for i := range m.entries {
 		m.entries[i].value = value{truth: denied}
 	}
+
 	for rising := true; rising; {
 		rising = false
 		w.err = w.pause()
 		if w.err != nil {
 			return false, false
 		}
+
 		for i := 0; i < len(m.entries); i++ {
 			e := m.entries[i]
 			w.steps++
@@ -127,6 +132,7 @@ func (w *walk) round(high bool) (changed, ok bool) {
 			m.entries[i].value = v
 		}
 	}
+
 	bounds := s.lows
 	if high {
 		bounds = s.highs
@@ -136,6 +142,7 @@ func (w *walk) round(high bool) (changed, ok bool) {
 		changed = changed || bounds[i].truth != m.entries[i].value.truth
 		bounds[i] = m.entries[i].value
 	}
+
 	// The depth limit may have cut off a new entry before a shorter path reached it. The bounds would then
 	// rest on a failure that no longer occurs, and could alternate forever. So start again with all entries.
 	if m.truncated && len(m.entries) > before {
@@ -159,6 +166,7 @@ func (s *solver) negate(w *walk, i int32, n store.ObjectID) value {
 	if low.truth == aborted || top.truth == aborted {
 		return value{truth: aborted}
 	}
+
 	out := not(low)
 	for t := low.truth + 1; t <= top.truth; t++ {
 		v := top

@@ -114,6 +114,7 @@ func (c *operandChooser) choose(i int32, start func(operand int32) estimator) in
 	if position, ok := c.chosen[i]; ok {
 		return operands[position]
 	}
+
 	if c.estimates+len(operands) > c.w.g.thresholds.MaxEstimates {
 		return operands[0]
 	}
@@ -124,6 +125,7 @@ func (c *operandChooser) choose(i int32, start func(operand int32) estimator) in
 		c.chosen[i] = 0
 		return operands[0]
 	}
+
 	// The estimators are discarded after the choice, so restore the memory count.
 	defer func(bytes int64) { c.w.narrowing.bytes = bytes }(c.w.narrowing.bytes)
 	estimators := make([]estimator, len(operands))
@@ -132,6 +134,7 @@ func (c *operandChooser) choose(i int32, start func(operand int32) estimator) in
 		c.chosen[i] = position
 		estimators[position] = start(operand)
 	}
+
 	c.chosen[i] = c.narrowest(estimators)
 	c.hasNarrowed = c.hasNarrowed || c.chosen[i] != 0
 	return operands[c.chosen[i]]

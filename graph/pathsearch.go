@@ -163,6 +163,7 @@ func (s *pathSearch) expand(v *vertex) {
 		return
 	}
 	v.isExpanded = true
+
 	if d := s.derived[v.part]; s.limit == 1 && d.isCertain() {
 		s.offer(v, d)
 		return
@@ -170,6 +171,7 @@ func (s *pathSearch) expand(v *vertex) {
 	if v.part == s.definition(v.atom) && !s.enter(v) {
 		return
 	}
+
 	// The operands are reversed on the stack, so that they are expanded in the order of the schema.
 	defer func(n int) { slices.Reverse(s.operands[n:]) }(len(s.operands))
 	switch e := v.expr.(type) {
@@ -392,6 +394,7 @@ func (s *pathSearch) offer(v *vertex, d *derivation) {
 			s.derived[v.part] = d
 		}
 	}
+
 	s.spend(1)
 	s.pending = append(s.pending, pendingDerivation{v, d})
 }

@@ -20,6 +20,7 @@ func TestRecompile_EvaluatesWithTheSymbolsOfAnotherStore(t *testing.T) {
 			y.Intern(name)
 		}
 	}
+
 	tests := []struct {
 		name       string
 		prepare    func(y *store.Symbols)
@@ -30,6 +31,7 @@ func TestRecompile_EvaluatesWithTheSymbolsOfAnotherStore(t *testing.T) {
 		{"other number of a caveat", func(y *store.Symbols) { intern(y, "user", "doc", "open") }, false},
 		{"other numbers of shapes", func(y *store.Symbols) { y.InternShape(store.Shape{Type: store.SymWildcard}) }, false},
 	}
+
 	original := newWorld(t, schema, "").graph
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -39,12 +41,14 @@ func TestRecompile_EvaluatesWithTheSymbolsOfAnotherStore(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			if shared := &g.rewrites[0] == &original.rewrites[0]; shared != test.wantShared {
 				t.Errorf("the graphs share their memory: got %v, want %v", shared, test.wantShared)
 			}
 			if g.ID() == original.ID() {
 				t.Errorf("both graphs have the ID %d, want different IDs", g.ID())
 			}
+
 			w.graph = g
 			w.write(`
 				doc:a#viewer@user:ann

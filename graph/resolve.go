@@ -222,7 +222,9 @@ func (g *Graph) resolveChunk(ctx context.Context, v *store.View, qs []Query, out
 		ends[n] = used
 		n++
 	}
+
 	v.FindObjects(keys[:used], ids[:used])
+
 	begin := 0
 	for i, end := range ends[:n] {
 		errs[i] = nil
@@ -244,6 +246,7 @@ func (g *Graph) seek(v *store.View, q *Query, r *Resolved, keys []store.ObjectKe
 	if n == 0 || n > min(maxInline, len(keys)-1) || q.hasContextual() || q.Object.ID == tuple.Wildcard {
 		return 0
 	}
+
 	typ, ok := g.typeIndex[q.Object.Type]
 	if !ok {
 		return 0
@@ -252,10 +255,12 @@ func (g *Graph) seek(v *store.View, q *Query, r *Resolved, keys []store.ObjectKe
 	if !ok {
 		return 0
 	}
+
 	v.Seek(&keys[0], g.types[typ].sym, q.Object.ID)
 	if r.isSpilled {
 		*r = Resolved{}
 	}
+
 	for i := range q.Subjects {
 		s, out := &q.Subjects[i], &r.inline[i]
 		if i > 0 && s.Type == q.Subjects[i-1].Type {
@@ -266,6 +271,7 @@ func (g *Graph) seek(v *store.View, q *Query, r *Resolved, keys []store.ObjectKe
 				return 0
 			}
 		}
+
 		out.Program, out.wildcardID = -1, 0
 		if s.Relation != "" && s.Relation != tuple.NonUserset {
 			out.Program, ok = g.types[out.Type].relations[s.Relation]
@@ -273,11 +279,13 @@ func (g *Graph) seek(v *store.View, q *Query, r *Resolved, keys []store.ObjectKe
 				return 0
 			}
 		}
+
 		if s.IsWildcard() {
 			return 0
 		}
 		v.Seek(&keys[i+1], g.types[out.Type].sym, s.ID)
 	}
+
 	// The fields are set one by one, because overwriting all of r would cost as much as the lookups.
 	r.Program, r.n = program, int32(n)
 	r.Context, r.Now, r.Scheduler = q.Context, q.Now, q.Scheduler
@@ -296,6 +304,7 @@ func (g *Graph) finishResolve(v *store.View, q *Query, r *Resolved, ids []store.
 		return false
 	}
 	r.Object = ids[0]
+
 	subjects, inOrder := r.inline[:r.n], true
 	for i := range subjects {
 		s := &subjects[i]
@@ -308,6 +317,7 @@ func (g *Graph) finishResolve(v *store.View, q *Query, r *Resolved, ids []store.
 		}
 		inOrder = inOrder && (i == 0 || subjects[i-1].isBefore(s))
 	}
+
 	if !inOrder {
 		unordered := r.inline
 		n := r.n
@@ -338,6 +348,7 @@ func (g *Graph) resolveObject(ctx context.Context, v store.View, q *Query, r *Re
 	if q.Shared != nil {
 		return q.Shared.resolveObject(v, g.types[typ].sym, q.Object, r)
 	}
+
 	r.Object = v.FindObject(g.types[typ].sym, q.Object.ID)
 	if r.Object == 0 || q.Object.ID == tuple.Wildcard {
 		if err := q.Object.Validate("object"); err != nil {
@@ -345,6 +356,7 @@ func (g *Graph) resolveObject(ctx context.Context, v store.View, q *Query, r *Re
 		}
 		r.Object = r.local(q.Object)
 	}
+
 	if q.hasContextual() {
 		return g.resolveContextual(ctx, v, q, r)
 	}

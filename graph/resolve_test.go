@@ -24,12 +24,14 @@ func TestResolveAll_AgreesWithResolve(t *testing.T) {
 		group:g#member@user:bob
 		group:h#member@user:*
 	`)
+
 	r := rand.New(rand.NewPCG(1, 2))
 	pick := func(from ...string) string { return from[r.IntN(len(from))] }
 	subject := func() tuple.Subject {
 		return tuple.Subject{Type: pick("user", "user", "group", "", "nobody"), ID: pick("ann", "bob", "g", "new", "*", "", "a b"),
 			Relation: pick("", "", "member", tuple.NonUserset, "nothing")}
 	}
+
 	qs := make([]Query, 20_000)
 	for i := range qs {
 		q := &qs[i]
@@ -43,9 +45,11 @@ func TestResolveAll_AgreesWithResolve(t *testing.T) {
 		}
 		q.Limits.Depth = r.IntN(3)
 	}
+
 	v := w.view()
 	out, errs := make([]Resolved, len(qs)), make([]error, len(qs))
 	w.graph.ResolveAll(context.Background(), v, qs, out, errs)
+
 	resolved := 0
 	for i := range qs {
 		want, wantErr := w.graph.resolve(context.Background(), v, &qs[i])
@@ -54,6 +58,7 @@ func TestResolveAll_AgreesWithResolve(t *testing.T) {
 		if !reflect.DeepEqual(oneErr, wantErr) || !reflect.DeepEqual(errs[i], wantErr) {
 			t.Fatalf("%+v: %v alone, %v together, want %v", qs[i], oneErr, errs[i], wantErr)
 		}
+
 		if wantErr != nil {
 			continue
 		}
@@ -65,6 +70,7 @@ func TestResolveAll_AgreesWithResolve(t *testing.T) {
 	if resolved < 100 {
 		t.Errorf("got %d valid questions, want at least 100", resolved)
 	}
+
 	slices.Reverse(qs)
 	w.graph.ResolveAll(context.Background(), v, qs, out, errs)
 	for i := range qs {

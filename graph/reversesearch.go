@@ -65,6 +65,7 @@ func (s *reverseSearch) begin(w *walk, index *reverseIndex) {
 	s.end()
 	s.table.reset()
 	s.index, s.current = index, -1
+
 	for _, subject := range w.subjectsByName() {
 		if subject.Program >= 0 {
 			if number, ok := index.numbers[subject.Program]; ok {
@@ -73,6 +74,7 @@ func (s *reverseSearch) begin(w *walk, index *reverseIndex) {
 			s.starts = append(s.starts, searchStart{subject.ID, index.usersets[subject.Program]})
 			continue
 		}
+
 		edges := index.subjects[subject.Type]
 		for i, edge := range edges {
 			id := subject.ID
@@ -84,6 +86,7 @@ func (s *reverseSearch) begin(w *walk, index *reverseIndex) {
 			}
 		}
 	}
+
 	slices.Reverse(s.starts)
 }
 

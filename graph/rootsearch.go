@@ -89,6 +89,7 @@ func (w *walk) speculate(path map[tupleSetID]store.ObjectID) {
 		locals:     w.locals,
 	}
 	query.limits.Reads = max(w.reads/4, w.g.thresholds.MinSpeculativeReads)
+
 	speculative := walks.Get().(*walk)
 	speculative.begin(w.ctx, w.g, &w.view, &query)
 	speculative.shortcut.isOff = true
@@ -106,6 +107,7 @@ func (w *walk) speculate(path map[tupleSetID]store.ObjectID) {
 		// query.
 		w.err = speculative.err
 	}
+
 	speculative.end()
 	walks.Put(speculative)
 }

@@ -123,11 +123,13 @@ func (g *Graph) RowFilter(ctx context.Context, v store.View, q *ObjectsQuery, o 
 	if err != nil {
 		return RowFilter{}, Cost{}, err
 	}
+
 	b := &filterBuilder{list: list{r: r}, filterColumns: columns, limit: o.Limit}
 	b.begin(ctx, g, v, nil, selection{})
 	filter, err := b.build()
 	a, aborted := b.end(&b.valueDecider, &b.rowDecider)
 	cost := Cost{Steps: a.Steps, Reads: a.Reads}
+
 	if tooLarge, ok := errors.AsType[*FilterSizeError](err); ok {
 		// Report the size as the cause, even if the search for a smaller filter later reached another limit.
 		tooLarge.WithinColumns, aborted = g.withinColumns(&columns, tooLarge.Column), nil
@@ -135,6 +137,7 @@ func (g *Graph) RowFilter(ctx context.Context, v store.View, q *ObjectsQuery, o 
 	if err := cmp.Or(aborted, err); err != nil {
 		return RowFilter{}, cost, fmt.Errorf("build row filter: %w", err)
 	}
+
 	if filter.Predicate.IsFalse() {
 		filter.Predicate = predicate.Predicate{Op: predicate.In, Column: predicate.IDColumn}
 	}
@@ -178,6 +181,7 @@ func (b *filterBuilder) build() (RowFilter, error) {
 	if b.within.IsFalse() {
 		return RowFilter{Predicate: b.within}, nil
 	}
+
 	plan, cause := b.planWithColumns()
 	if cause == nil {
 		filter, err := b.complete(plan)
@@ -191,6 +195,7 @@ func (b *filterBuilder) build() (RowFilter, error) {
 	if b.reader.hasEnded() {
 		return RowFilter{}, b.reader.err
 	}
+
 	// Fall back to a plain list of IDs. This is worth trying even if a column value could not be decided,
 	// because perhaps no row has that value. If one does, the plain list fails too.
 	plain := &filterPlan{base: predicate.Constant(false), fallback: "a value of a column could not be decided"}
@@ -203,6 +208,7 @@ func (b *filterBuilder) build() (RowFilter, error) {
 	if !ok {
 		return filter, err
 	}
+
 	tooLarge.Fallback = plain.fallback
 	if first, ok := errors.AsType[*FilterSizeError](cause); ok {
 		if first.hasTooManyIDs {
@@ -210,6 +216,7 @@ func (b *filterBuilder) build() (RowFilter, error) {
 		}
 		tooLarge = first
 	}
+
 	if filter, ok := b.buildWithFewerColumns(); ok {
 		return filter, nil
 	}
@@ -231,6 +238,7 @@ func (b *filterBuilder) buildWithFewerColumns() (_ RowFilter, ok bool) {
 		for dropped != nil && dropped.name != b.within.Column && len(b.columns) > 1 && !b.reader.hasEnded() {
 			b.columns = slices.DeleteFunc(b.columns, func(c *filterColumn) bool { return c == dropped })
 			b.reader.memory.kept = kept
+
 			var filter RowFilter
 			plan, err := b.planWithColumns()
 			if err == nil {
@@ -239,6 +247,7 @@ func (b *filterBuilder) buildWithFewerColumns() (_ RowFilter, ok bool) {
 			if err == nil {
 				return filter, true
 			}
+
 			dropped = nil
 			if tooLarge, ok := errors.AsType[*FilterSizeError](err); ok {
 				dropped = b.columnNamed(tooLarge.Column)
@@ -252,17 +261,20 @@ func (b *filterBuilder) buildWithFewerColumns() (_ RowFilter, ok bool) {
 // tuples besides its columns.
 func (b *filterBuilder) planWithColumns() (*filterPlan, error) {
 	b.values, b.missing, b.formulaSteps = map[literal]literalValues{}, nil, 0
+
 	e := formulaExpander{b: b, isActive: map[int32]bool{}}
 	root := e.program(b.r.Program, false)
 	if e.err != nil {
 		return nil, e.err
 	}
+
 	// Give each list at most an eighth of the read limit, so that one expensive column cannot starve the
 	// fallback.
 	base, err := b.solve(root, b.single.Narrow(nil, b.within), max(b.r.limits.List/8, 1))
 	if err != nil {
 		return nil, err
 	}
+
 	// Leave room for three more levels, which the finished filter needs for the ID tests and
 	// FilterOptions.Within.
 	if _, height := base.Leaves(); height+3 > maxFilterHeight {

@@ -89,6 +89,7 @@ func TestRowFilter_DoesNotGrowWithOtherCustomers(t *testing.T) {
 		doc:b$#viewer@user:$`
 	const plan = "plan:pro#export@user:*"
 	small, large := newWorld(t, schema, numberedLines(50, customer)+plan), newWorld(t, schema, numberedLines(5000, customer)+plan)
+
 	for permission, want := range map[string]string{
 		"feature_first": "org@org in [0]",
 		"feature_last":  "org@org in [0]",

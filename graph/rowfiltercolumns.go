@@ -60,6 +60,7 @@ func (g *Graph) resolveColumns(typ int32, o *FilterOptions) (filterColumns, erro
 				Hint:  "its tuples may have a caveat or an expiry, which SQL cannot see; omit the column, and the filter lists the affected rows by ID",
 			}
 		}
+
 		if t.columnOf(s) == nil {
 			t.columns = append(t.columns, &filterColumn{name: name, shape: s})
 		}
@@ -67,6 +68,7 @@ func (g *Graph) resolveColumns(typ int32, o *FilterOptions) (filterColumns, erro
 			t.single = append(t.single, relation)
 		}
 	}
+
 	if o.Within == nil {
 		return t, nil
 	}
@@ -89,6 +91,7 @@ func (g *Graph) resolveWithin(typ int32, t *filterColumns, within *ColumnValues)
 	if hint != "" {
 		return predicate.Predicate{}, &tuple.FieldError{Field: "within.column", Value: within.Column, Hint: hint}
 	}
+
 	for i, id := range within.IDs {
 		if id == tuple.Wildcard || !tuple.ValidID(id) {
 			return predicate.Predicate{}, &tuple.FieldError{Field: fmt.Sprintf("within.ids[%d]", i), Value: id, Hint: "use a valid object ID, without its type"}
@@ -122,6 +125,7 @@ func (g *Graph) shapeOfColumn(typ int32, field, column string) (int32, error) {
 	if !ok {
 		return 0, g.unknownRelation(field, typ, relation)
 	}
+
 	var names []string
 	for s := g.programs[p].shapes.from; s < g.programs[p].shapes.to; s++ {
 		sh := &g.shapes[s]
@@ -137,6 +141,7 @@ func (g *Graph) shapeOfColumn(typ int32, field, column string) (int32, error) {
 		}
 		names = append(names, name)
 	}
+
 	if len(names) == 0 {
 		return 0, &tuple.FieldError{Field: field, Value: column, Hint: relation + " is a permission; name a relation that the table also has"}
 	}

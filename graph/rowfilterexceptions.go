@@ -26,6 +26,7 @@ type rowExceptions struct {
 func (b *filterBuilder) complete(plan *filterPlan) (RowFilter, error) {
 	// The exceptions of a failed attempt are discarded, so restore the memory count on return.
 	defer func(bytes int) { b.reader.memory.kept = bytes }(b.reader.memory.kept)
+
 	x := rowExceptions{b: b, plan: plan}
 	b.listed.reset()
 	x.visitNamedRows()
@@ -35,6 +36,7 @@ func (b *filterBuilder) complete(plan *filterPlan) (RowFilter, error) {
 	if err := cmp.Or(b.reader.err, x.err); err != nil {
 		return RowFilter{}, err
 	}
+
 	p := b.single.Conjoin(b.within, predicate.Join(predicate.Or,
 		predicate.Leaf(predicate.In, predicate.IDColumn, predicate.SortedSet(x.granted)),
 		predicate.Join(predicate.And, predicate.Leaf(predicate.NotIn, predicate.IDColumn, predicate.SortedSet(x.banned)), plan.base),
@@ -62,11 +64,13 @@ func (x *rowExceptions) visitNamedRows() {
 			named = append(named, key.object)
 		}
 	}
+
 	typ := b.g.types[b.g.programs[b.r.Program].typ].name
 	for _, n := range named {
 		if !x.canContinue() || b.reader.object(n).Type != typ || !b.listed.add(n) {
 			continue
 		}
+
 		isContextual := func(c *filterColumn) bool {
 			return b.r.contextual != nil && len(b.r.contextual.tupleSet(n, b.g.shapes[c.shape].id)) > 0
 		}

@@ -42,21 +42,25 @@ func joinFormulas(isIntersection bool, parts ...*formula) *formula {
 	if isIntersection {
 		f = &formula{op: opIntersection}
 	}
+
 	for _, part := range parts {
 		switch {
 		case part.op == f.op:
 			f.operands = append(f.operands, part.operands...)
 		case part.op != opNil && len(part.operands) == 0:
+			// This constant decides the result: true in a union, or false in an intersection.
 			return part
 		default:
 			f.operands = append(f.operands, part)
 		}
+
 		if isIntersection {
 			f.needsOwn, f.needsGrant = f.needsOwn || part.needsOwn, f.needsGrant || part.needsGrant
 		} else {
 			f.needsOwn, f.needsGrant = f.needsOwn && part.needsOwn, f.needsGrant && part.needsGrant
 		}
 	}
+
 	seen := map[literal]bool{}
 	f.operands = slices.DeleteFunc(f.operands, func(operand *formula) bool {
 		if operand.op != opNil {
@@ -66,6 +70,7 @@ func joinFormulas(isIntersection bool, parts ...*formula) *formula {
 		seen[operand.literal] = true
 		return isRepeated
 	})
+
 	if len(f.operands) == 1 {
 		return f.operands[0]
 	}
@@ -117,10 +122,12 @@ func (e *formulaExpander) rewrite(i int32, isNegated bool) *formula {
 	if e.err != nil || !e.b.reader.reaches(i) {
 		return constantFormula(isNegated)
 	}
+
 	const formulaBytes = 80
 	e.b.reader.memory.kept += r.size() * formulaBytes
 	e.depth++
 	defer func() { e.depth-- }()
+
 	var parts []*formula
 	switch r.op {
 	case opCall:

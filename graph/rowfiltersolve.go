@@ -34,6 +34,7 @@ func (b *filterBuilder) solve(f *formula, known predicate.Domains, effort int) (
 	case f.op == opIntersection:
 		return b.solveIntersection(f.operands, known, effort)
 	}
+
 	union := predicate.Constant(false)
 	var failure error
 	for _, operand := range f.operands {
@@ -43,6 +44,7 @@ func (b *filterBuilder) solve(f *formula, known predicate.Domains, effort int) (
 			// to one organization, its admin needs no list of folders.
 			return p, nil
 		}
+
 		if err == nil && failure == nil {
 			union = predicate.Join(predicate.Or, union, p)
 			err = b.requireCapacity(union)
@@ -73,6 +75,7 @@ func (b *filterBuilder) solveIntersection(pending []*formula, known predicate.Do
 		if len(round) == 1 {
 			effort = maxEffort
 		}
+
 		before := len(pending)
 		var failure error
 		for _, f := range round {
@@ -81,6 +84,7 @@ func (b *filterBuilder) solveIntersection(pending []*formula, known predicate.Do
 				failure = cmp.Or(failure, err)
 				continue
 			}
+
 			result = b.single.Conjoin(result, p)
 			if err := b.requireCapacity(result); err != nil || result.IsFalse() {
 				return result, err
@@ -88,6 +92,8 @@ func (b *filterBuilder) solveIntersection(pending []*formula, known predicate.Do
 			known = b.single.Narrow(known, result)
 			pending = slices.DeleteFunc(pending, func(other *formula) bool { return other == f })
 		}
+
+		// If the round has solved no operand, try again with a larger budget.
 		if len(pending) == before {
 			if effort == maxEffort {
 				return predicate.Predicate{}, failure
@@ -116,6 +122,7 @@ func (b *filterBuilder) solveLiteral(l literal, known predicate.Domains, effort 
 	if l.column == nil {
 		return predicate.Constant(l.isNegated), nil
 	}
+
 	var ids []string
 	var err error
 	switch columns, isKnown := known[predicate.RelationOf(l.column.name)]; {
@@ -135,6 +142,7 @@ func (b *filterBuilder) solveLiteral(l literal, known predicate.Domains, effort 
 	if err != nil {
 		return predicate.Predicate{}, err
 	}
+
 	op := predicate.In
 	if l.isNegated {
 		op = predicate.NotIn
@@ -168,9 +176,11 @@ func (b *filterBuilder) listValues(l literal, effort int) ([]string, error) {
 	if effort <= 0 {
 		return nil, tooExpensive
 	}
+
 	r := b.r
 	r.Program, r.limits.List = l.target, effort
 	r.limits.Depth-- // A value is one step away from its row.
+
 	found, keptBefore := literalValues{effort: math.MaxInt}, b.reader.memory.kept
 	err := b.runList(r, selection{maxEstimateReads: effort}, func(value Listed) bool {
 		found.err = value.Err
@@ -183,6 +193,7 @@ func (b *filterBuilder) listValues(l literal, effort int) ([]string, error) {
 		}
 		return found.err == nil && !b.reader.hasEnded()
 	})
+
 	if limit, ok := errors.AsType[*LimitError](err); ok && limit.Limit == LimitReads {
 		found.err, found.effort = tooExpensive, effort
 	} else {
@@ -192,6 +203,7 @@ func (b *filterBuilder) listValues(l literal, effort int) ([]string, error) {
 	if found.err != nil {
 		found.ids, b.reader.memory.kept = nil, keptBefore
 	}
+
 	slices.Sort(found.ids)
 	b.values[l] = found
 	return found.ids, found.err

@@ -104,8 +104,10 @@ func (s *suspectFinder) narrowest(options ...rowSource) rowSource {
 	if s.b.within.IsLeaf() {
 		options = append(options, rowSource{isWithin: true})
 	}
+
 	// The estimators are discarded after the choice, so restore the memory count.
 	defer func(bytes int64) { w.narrowing.bytes = bytes }(w.narrowing.bytes)
+
 	var estimators []estimator
 	for _, option := range options {
 		switch {

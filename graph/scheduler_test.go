@@ -52,6 +52,7 @@ definition doc {
 	permission over = parent->view - banned
 	permission under = viewer + parent->under
 }`, strings.ReplaceAll(tuples.String(), "all#", "doc:all#"))
+
 	all, ann := tuple.Object{Type: "doc", ID: "all"}, tuple.Subject{Type: "user", ID: "ann"}
 	outsider := []tuple.Subject{{Type: "user", ID: "outsider"}}
 	check := func(permission string) func(Scheduler) (int, error) {
@@ -68,6 +69,7 @@ definition doc {
 			return cost.Reads, err
 		}
 	}
+
 	for name, run := range map[string]func(Scheduler) (reads int, err error){
 		"check by a walk":   check("over"),
 		"check by a search": check("under"),
@@ -114,6 +116,7 @@ definition doc {
 		if err != nil || reads < threshold.Default().ExpensiveWalk || scheduler.n < reads/(2*pauseEvery) {
 			t.Errorf("%s: got %d pauses in %d reads, %v, want an expensive question that pauses every few hundred reads", name, scheduler.n, reads, err)
 		}
+
 		for _, last := range []int{1, scheduler.n / 2, scheduler.n} {
 			if _, err := run(&pauses{last: last}); !errors.Is(err, errPaused) {
 				t.Errorf("%s, refused at pause %d of %d: got %v, want errPaused", name, last, scheduler.n, err)

@@ -125,6 +125,7 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 	out = value{truth: denied}
 	q.reset()
 	q.add(visit{search: s, object: n, depth: int32(depth)}, w.g.thresholds.MaxSmallVisits)
+
 	for i := 0; i < len(q.list) && !out.isSettled(); i++ {
 		if i == 1 {
 			w.view.PrefetchTupleSets(q.list[1].object)
@@ -133,12 +134,14 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 		if w.narrowing.hasCompleted && w.isRuledOut(w.g.goalOfSearch(current.search), current.object) {
 			continue
 		}
+
 		w.depth = int(current.depth)
 		if w.depth > w.limits.Depth {
 			// The queue is in order of depth, so all remaining visits are too deep as well.
 			out = or(out, w.tooDeep())
 			break
 		}
+
 		w.steps++
 		v, ok := w.searchObject(current)
 		if !ok {
@@ -147,6 +150,7 @@ func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 		}
 		out = or(out, v)
 	}
+
 	w.depth = depth
 	return out, true
 }
@@ -159,6 +163,7 @@ func (w *walk) searchObject(v visit) (out value, ok bool) {
 	if isLocal(v.object) {
 		return out, true
 	}
+
 	sets := &w.shortcut.sets
 	sets.Open(&w.view, v.object)
 	seek := (s.names | s.groups) & sets.Mask()
@@ -168,6 +173,7 @@ func (w *walk) searchObject(v visit) (out value, ok bool) {
 	if seek&s.groups != 0 && !w.targetGroups(s.families) {
 		return value{}, false
 	}
+
 	for sets.Next(s.masks, &w.shortcut.targets, seek, s.arrows) {
 		r := s.roles.lookup(sets.Shape())
 		if r.id == 0 {
@@ -175,6 +181,7 @@ func (w *walk) searchObject(v visit) (out value, ok bool) {
 			// shape.
 			continue
 		}
+
 		sh := &w.g.shapes[r.shape]
 		if found, plain := sets.Hit(); found != 0 && r.names {
 			out = or(out, w.evalHit(v.object, sh, found, plain))
@@ -182,11 +189,13 @@ func (w *walk) searchObject(v visit) (out value, ok bool) {
 				break
 			}
 		}
+
 		leadsToSubjects := r.next >= 0 && w.anyKind(w.g.searches[r.next].reach)
 		if leadsToSubjects && !w.enqueueTupleSet(sets, v.object, sh, visit{search: r.next, depth: v.depth + 1}) {
 			return value{truth: aborted}, true
 		}
 	}
+
 	if !w.chargeReads(sets.Lookups()) {
 		return value{truth: aborted}, true
 	}
@@ -200,6 +209,7 @@ func (w *walk) targetGroups(families []int32) bool {
 		if !w.canGrant(p) {
 			continue
 		}
+
 		c, ok := w.groupsOf(p)
 		if !ok {
 			w.shortcut.isOff = true
@@ -208,6 +218,7 @@ func (w *walk) targetGroups(families []int32) bool {
 		if c.isTarget {
 			continue
 		}
+
 		c.isTarget = true
 		for _, m := range w.groups.all[c.from:c.to] {
 			if kind := w.g.programs[m.program].kind; kind >= 0 {
@@ -229,6 +240,7 @@ func (w *walk) evalHit(n store.ObjectID, sh *shape, found store.ObjectID, plain 
 	if sh.form != userset {
 		return w.probeShape(n, sh)
 	}
+
 	out := value{truth: denied}
 	c, _ := w.groupsOf(sh.program)
 	for _, m := range w.groups.all[c.from:c.to] {
@@ -261,6 +273,7 @@ func (w *walk) enqueueTupleSet(sets *store.TupleSets, n store.ObjectID, sh *shap
 	if !w.chargeRead() {
 		return false
 	}
+
 	next.object = sets.Only()
 	if next.object != 0 && w.narrowing.idle > 0 {
 		w.narrowing.idle--
@@ -271,16 +284,19 @@ func (w *walk) enqueueTupleSet(sets *store.TupleSets, n store.ObjectID, sh *shap
 		}
 		return true
 	}
+
 	for it, read := sets.Iter(), 0; w.step(&it); read++ {
 		f := it.Version()
 		if !w.chargeRead() {
 			return false
 		}
+
 		if !w.narrowing.isIdle() {
 			if s := w.narrow(w.g.goalOfSearch(next.search)); s != nil && read >= len(s.objects) {
 				return w.enqueueAmong(n, sh, next, s.objects)
 			}
 		}
+
 		if v, visible := w.evalTuple(sh, &f); visible && v.truth == allowed {
 			next.object = f.Subject
 			w.shortcut.visits.add(next, w.g.thresholds.MaxSmallVisits)

@@ -74,6 +74,7 @@ func TestSearch_SetsOfSubjectsOfManyKinds(t *testing.T) {
 	for i := range types {
 		fmt.Fprintf(&schema, "definition t%d {}\ndefinition g%d { relation member: t%d }\n", i, i, i)
 	}
+
 	schema.WriteString("definition doc {\n")
 	granted := map[string]bool{} // keyed by "object@subject"
 	members := map[string]string{}
@@ -81,6 +82,7 @@ func TestSearch_SetsOfSubjectsOfManyKinds(t *testing.T) {
 		fmt.Fprintf(&tuples, "g%d:g#member@t%d:m\n", i, i)
 		members[fmt.Sprintf("g%d:g#member", i)] = fmt.Sprintf("t%d:m", i)
 	}
+
 	for i := range relations {
 		a, b := r.IntN(types), r.IntN(types)
 		fmt.Fprintf(&schema, "\trelation r%d: t%d | t%d:* | g%d#member\n", i, a, a, b)
@@ -95,12 +97,14 @@ func TestSearch_SetsOfSubjectsOfManyKinds(t *testing.T) {
 			}
 		}
 	}
+
 	schema.WriteString("\tpermission view = r0")
 	for i := 3; i < relations; i += 3 {
 		fmt.Fprintf(&schema, " + r%d", i)
 	}
 	schema.WriteString("\n}\n")
 	w := newWorld(t, schema.String(), tuples.String())
+
 	allowed := 0
 	for range 3000 {
 		object, want := fmt.Sprint("doc:d", r.IntN(objects)), Denied
@@ -109,6 +113,7 @@ func TestSearch_SetsOfSubjectsOfManyKinds(t *testing.T) {
 		for range 1 + r.IntN(8) {
 			s := tuple.Subject{Type: fmt.Sprint("t", r.IntN(types)), ID: []string{"u0", "u1", "u2", "u3", "m", "new"}[r.IntN(6)]}
 			q.Subjects = append(q.Subjects, s)
+
 			ways := []string{s.Type + ":" + s.ID, s.Type + ":*"}
 			for group, member := range members {
 				if member == s.Type+":"+s.ID {
@@ -121,6 +126,7 @@ func TestSearch_SetsOfSubjectsOfManyKinds(t *testing.T) {
 				}
 			}
 		}
+
 		if want == Allowed {
 			allowed++
 		}
@@ -128,6 +134,7 @@ func TestSearch_SetsOfSubjectsOfManyKinds(t *testing.T) {
 			t.Fatalf("%s for %v: %v, %v; want %v", object, q.Subjects, a.Decision, err, want)
 		}
 	}
+
 	if allowed < 100 || allowed > 2900 {
 		t.Errorf("got %d of 3,000 allowed, want between 100 and 2,900", allowed)
 	}

@@ -17,6 +17,7 @@ func (g *Graph) findSearches(pacer *pace.Pacer, users [][]int32) {
 	if !ok {
 		return
 	}
+
 	f := searchFinder{
 		g:          g,
 		pacer:      pacer,
@@ -31,6 +32,7 @@ func (g *Graph) findSearches(pacer *pace.Pacer, users [][]int32) {
 			g.programs[p].search = f.search([]int32{int32(p)})
 		}
 	}
+
 	// computeRoles may append more searches during this loop.
 	for i := 0; i < len(g.searches); i++ {
 		s := g.searches[i]
@@ -115,6 +117,8 @@ func (f *searchFinder) search(programs []int32) int32 {
 	for i, p := range programs {
 		programs[i] = f.equivalent[p]
 	}
+
+	// Include the programs that these programs call on the same object.
 	for i := 0; i < len(programs) && f.steps <= f.g.thresholds.MaxSearchSteps; i++ {
 		for _, l := range f.outlines[programs[i]].edges {
 			f.steps++
@@ -126,6 +130,7 @@ func (f *searchFinder) search(programs []int32) int32 {
 	}
 	slices.Sort(programs)
 	programs = slices.Compact(programs)
+
 	key := make([]byte, 0, 64)
 	for _, p := range programs {
 		key = binary.LittleEndian.AppendUint32(key, uint32(p))
@@ -133,6 +138,7 @@ func (f *searchFinder) search(programs []int32) int32 {
 	if i, known := f.known[string(key)]; known {
 		return i
 	}
+
 	s := search{programs: programs, reach: f.g.programKinds(programs[0])}
 	if len(programs) > 1 {
 		s.reach = slices.Clone(s.reach)
@@ -140,6 +146,7 @@ func (f *searchFinder) search(programs []int32) int32 {
 			merge(s.reach, f.g.programKinds(p))
 		}
 	}
+
 	i := int32(len(f.g.searches))
 	f.g.searches = append(f.g.searches, s)
 	f.known[string(key)] = i
@@ -189,6 +196,7 @@ func (f *searchFinder) computeRoles(s *search) {
 				}
 			}
 		}
+
 		for _, l := range o.edges {
 			if l.shape >= 0 {
 				addTarget(l.shape, l.target)

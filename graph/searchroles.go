@@ -93,12 +93,14 @@ func (g *Graph) newRoles(list []shapeRole) shapeRoles {
 			arrows = append(arrows, r)
 		}
 	}
+
 	// Size the hash table to be less than half full. Switch to the bit set only if it would have no more
 	// words than the table has slots.
 	size := 1 << bits.Len(uint(2*len(list)))
 	if n := len(list); n > g.thresholds.MaxSmallRoles && len(arrows) <= g.thresholds.MaxArrows && int(list[n-1].shape-list[0].shape)/64 < size {
 		return g.largeRoles(list, arrows)
 	}
+
 	t := shapeRoles{small: make([]shapeRole, size)}
 	for _, r := range list {
 		i := int(r.id) & (size - 1)

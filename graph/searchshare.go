@@ -32,6 +32,7 @@ func (g *Graph) outlines(pacer *pace.Pacer, isUnion []bool) ([]outline, bool) {
 		if !isUnion[p] {
 			continue
 		}
+
 		o := &all[p]
 		g.eachPart(g.programs[p].body, true, func(i int32, r rewrite) {
 			pacer.Step(r.size())
@@ -50,6 +51,7 @@ func (g *Graph) outlines(pacer *pace.Pacer, isUnion []bool) ([]outline, bool) {
 		})
 		slices.Sort(o.named)
 		o.named = slices.Compact(o.named)
+
 		edgeCount += len(o.edges)
 		if edgeCount > g.thresholds.MaxOutlineEdges {
 			return nil, false
@@ -75,6 +77,7 @@ func (g *Graph) equivalent(pacer *pace.Pacer, outlines []outline, isUnion []bool
 		}
 		return key
 	})
+
 	var edges []outlineEdge
 	for range g.thresholds.MaxRefinements {
 		n := classify(next, isUnion, func(key []byte, p int32) []byte {
@@ -86,6 +89,7 @@ func (g *Graph) equivalent(pacer *pace.Pacer, outlines []outline, isUnion []bool
 			slices.SortFunc(edges, func(a, b outlineEdge) int {
 				return cmp.Or(cmp.Compare(a.shape, b.shape), cmp.Compare(a.target, b.target))
 			})
+
 			key = binary.LittleEndian.AppendUint32(key, uint32(class[p]))
 			for _, l := range slices.Compact(edges) {
 				key = binary.LittleEndian.AppendUint32(key, uint32(l.shape))
@@ -93,12 +97,14 @@ func (g *Graph) equivalent(pacer *pace.Pacer, outlines []outline, isUnion []bool
 			}
 			return key
 		})
+
 		class, next = next, class
 		if n == count {
 			return class
 		}
 		count = n
 	}
+
 	for p := range class {
 		class[p] = int32(p)
 	}

@@ -43,6 +43,7 @@ func (s *Session) Check(o tuple.Object, permission string, subject tuple.Subject
 	if err != nil {
 		return Denied, 0, s.g.withSwapHint(err, o.ID, subject)
 	}
+
 	if subject != s.subject {
 		resolved, err := s.g.resolveSubject(s.view, &subject, &s.r)
 		if err != nil {
@@ -54,9 +55,11 @@ func (s *Session) Check(o tuple.Object, permission string, subject tuple.Subject
 		w.begin(s.ctx, s.g, &s.view, &s.r)
 		w.reusesMemo = true
 	}
+
 	object := s.r.idOf(s.view, s.g.types[typ].sym, o)
 	w.locals = s.r.locals
 	w.nextDecision(0)
+
 	var a Result
 	err = w.evalQuery(s.r.Program, object, &a)
 	if !w.isReusable() {

@@ -67,6 +67,7 @@ func (g *Graph) changedCaveats(pacer *pace.Pacer, next *Graph, allowUnused bool)
 			changes[name] = changeOf(old, changed, allowUnused)
 		}
 	}
+
 	for names, sh := range g.allShapes {
 		kept := next.shapeLike(names)
 		pacer.Step(next.stepsToCompare(names, sh, kept))
@@ -77,6 +78,7 @@ func (g *Graph) changedCaveats(pacer *pace.Pacer, next *Graph, allowUnused bool)
 			}
 		}
 	}
+
 	var out []*CaveatChange
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
 		if c := changes[name]; len(c.Params) > 0 && len(c.Shapes) > 0 {
@@ -113,6 +115,7 @@ func (c *CaveatChange) Check(context string) *StoredContextError {
 	if !slices.ContainsFunc(c.Params, func(name string) bool { return strings.Contains(context, name) }) {
 		return nil
 	}
+
 	// The context was validated when the tuple was written.
 	stored, _ := tuple.DecodeContext([]byte(context))
 	isStored := func(name string) bool {
@@ -122,6 +125,7 @@ func (c *CaveatChange) Check(context string) *StoredContextError {
 	if !slices.ContainsFunc(c.Params, isStored) {
 		return nil
 	}
+
 	if err := checkStored(c.next, stored); err != nil {
 		return err
 	}

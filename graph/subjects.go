@@ -65,6 +65,7 @@ func (g *Graph) numberKinds() {
 	for p := range g.programs {
 		g.programs[p].kind = -1
 	}
+
 	n := 0
 	numbers := make(map[store.ShapeID]*int, len(g.shapes))
 	kinds := make(map[store.ShapeID]int, len(g.shapes))
@@ -77,12 +78,14 @@ func (g *Graph) numberKinds() {
 		case userset:
 			kind = &g.programs[sh.program].kind
 		}
+
 		if *kind < 0 {
 			*kind = n
 			n++
 		}
 		kinds[sh.id], numbers[sh.id] = *kind, kind
 	}
+
 	g.subjectKinds = store.NewKinds(kinds)
 	// The store may give several kinds the same number, so use its numbers from here on.
 	for id, kind := range numbers {

@@ -44,6 +44,7 @@ func (t *table) add(program int32, object store.ObjectID) (number int32, isNew b
 	if s.epoch == t.epoch {
 		return s.number, false
 	}
+
 	if 2*int(t.n) >= len(t.slots) {
 		// Double the table and insert the pairs again.
 		old := t.slots
@@ -55,6 +56,7 @@ func (t *table) add(program int32, object store.ObjectID) (number int32, isNew b
 		}
 		s = t.slot(program, object)
 	}
+
 	*s = slot{epoch: t.epoch, number: t.n, program: program, object: object}
 	t.n++
 	return s.number, true

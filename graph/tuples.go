@@ -8,12 +8,14 @@ func (w *walk) find(n store.ObjectID, sh *shape, subject store.ObjectID) value {
 	if !w.chargeRead() {
 		return value{truth: aborted}
 	}
+
 	if w.contextual != nil {
 		if f := w.contextual.find(n, sh.id, subject); f != nil {
 			v, _ := w.evalContextual(sh, f)
 			return v
 		}
 	}
+
 	if subject == 0 || isLocal(n) || isLocal(subject) {
 		return value{truth: denied}
 	}
@@ -24,6 +26,7 @@ func (w *walk) find(n store.ObjectID, sh *shape, subject store.ObjectID) value {
 	if !ok {
 		return value{truth: denied}
 	}
+
 	v, _ := w.evalTuple(sh, &f)
 	return v
 }
@@ -113,6 +116,7 @@ func (w *walk) nextOrInvisible(r *tupleSetIter) bool {
 		case !w.hasEnded():
 			return false
 		}
+
 		if w.hasEnded() || !w.chargeRead() {
 			r.value, r.isVisible = value{truth: aborted}, true
 			r.contextual, r.stored = nil, store.Iter{}
@@ -151,6 +155,7 @@ func (w *walk) evalTupleCaveat(sh *shape, f *store.TupleVersion) (value, bool) {
 		if t.expiring && !w.isUnexpired(f.Expires) {
 			return value{}, false
 		}
+
 		v, done := w.caveats.values[f.Caveat]
 		if !done {
 			if w.caveats.values == nil {
@@ -159,6 +164,7 @@ func (w *walk) evalTupleCaveat(sh *shape, f *store.TupleVersion) (value, bool) {
 			v = w.evalCaveat(t, context, sh, f.Object, f.Subject)
 			w.caveats.values[f.Caveat] = v
 		}
+
 		if v == unfitContext {
 			return value{}, false
 		}

@@ -48,6 +48,7 @@ func (g *Graph) shapeOf(typ, relation string, s tuple.Subject) *shape {
 	if !ok {
 		return nil
 	}
+
 	subjectForm, subjectProgram := plain, int32(-1)
 	switch {
 	case s.IsWildcard():
@@ -59,6 +60,7 @@ func (g *Graph) shapeOf(typ, relation string, s tuple.Subject) *shape {
 			return nil
 		}
 	}
+
 	shapes := g.programs[p].shapes
 	for i := shapes.from; i < shapes.to; i++ {
 		if sh := &g.shapes[i]; sh.form == subjectForm && sh.typ == subject && sh.program == subjectProgram {
@@ -144,6 +146,7 @@ func (g *Graph) allShapes(yield func(store.EmptyShape, *shape) bool) {
 			if sh.form == userset {
 				names.SubjectRelation = g.programs[sh.program].name
 			}
+
 			if !yield(names, sh) {
 				return
 			}
@@ -173,12 +176,14 @@ func removedTraits(names store.EmptyShape, sh, kept *shape) []store.EmptyShape {
 		names.AnyCaveat, names.AnyExpiring = true, true
 		return []store.EmptyShape{names}
 	}
+
 	var out []store.EmptyShape
 	addRemoved := func(caveat string, expiring bool) {
 		e := names
 		e.Caveat, e.Expiring = caveat, expiring
 		out = append(out, e)
 	}
+
 	if sh.bare && !kept.bare {
 		addRemoved("", false)
 	}

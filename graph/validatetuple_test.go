@@ -124,6 +124,7 @@ func TestDepends_FollowsTheKindsOfSubject(t *testing.T) {
 			permission use = viewer + runner + folder->view - banned
 			permission every = folder.all(view)
 		}`, "")
+
 	tests := []struct {
 		query   string
 		want    []string
@@ -137,6 +138,7 @@ func TestDepends_FollowsTheKindsOfSubject(t *testing.T) {
 		{"doc:a#viewer@robot:r,user:ann,robot:s", []string{"doc#viewer@robot", "doc#viewer@user", "doc#viewer@user#*"}, false},
 		{"doc:a#banned@robot:r,user:ann,group:x,folder:f", []string{"doc#banned@user"}, false},
 	}
+
 	y := w.store.Symbols()
 	// The second round is served from the cache.
 	for range 2 {
@@ -145,6 +147,7 @@ func TestDepends_FollowsTheKindsOfSubject(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var got []string
 			found, _ := w.graph.dependencies(r.Program, r.Subjects())
 			for _, d := range found.shapes {
@@ -155,6 +158,7 @@ func TestDepends_FollowsTheKindsOfSubject(t *testing.T) {
 				}
 				got = append(got, text)
 			}
+
 			slices.Sort(got)
 			if diff := cmp.Diff(tc.want, got); diff != "" || (len(found.params) > 0) != tc.caveats {
 				t.Errorf("%s: got the parameters %q, %s", tc.query, found.params, diff)

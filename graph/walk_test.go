@@ -108,6 +108,7 @@ func TestCheck_Rules(t *testing.T) {
 			doc:b#see@user:ann,group:x#member = denied
 			doc:a#view@user:bob,user:cid,robot:r,user:ann = allowed`},
 	}
+
 	for _, tc := range tests {
 		t.Run(tc.name, func(t *testing.T) { newWorld(t, basic, tc.tuples).expect(tc.want) })
 	}

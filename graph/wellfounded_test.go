@@ -257,6 +257,7 @@ func TestCheck_AgreesWithTheWellFoundedModel(t *testing.T) {
 	if testing.Short() {
 		worlds = 200
 	}
+
 	checked := map[truth]int{}
 	for seed := range worlds {
 		r := rand.New(rand.NewPCG(uint64(seed), 1))
@@ -267,6 +268,7 @@ func TestCheck_AgreesWithTheWellFoundedModel(t *testing.T) {
 		for i := range nodes {
 			m.objects = append(m.objects, tuple.Object{Type: "node", ID: fmt.Sprintf("n%d", i)})
 		}
+
 		for _, s := range []tuple.Subject{{Type: "user", ID: "ann"}, {Type: "node", ID: "n0"}, {Type: "node", ID: "n1", Relation: "p0"}} {
 			m.subject = s
 			q, err := w.graph.Resolve(context.Background(), w.view(), &Query{Object: m.objects[0], Permission: "r0", Subjects: []tuple.Subject{s}})
@@ -280,6 +282,7 @@ func TestCheck_AgreesWithTheWellFoundedModel(t *testing.T) {
 				}
 				return hasBit(w.graph.rewriteKinds(w.graph.programs[p].body), kind)
 			}
+
 			m.decide(func(o tuple.Object, relation string, want truth) {
 				checked[want]++
 				a, err := w.runQuery(&Query{Object: o, Permission: relation, Subjects: []tuple.Subject{s}})
@@ -290,6 +293,7 @@ func TestCheck_AgreesWithTheWellFoundedModel(t *testing.T) {
 				} else if err != nil {
 					t.Fatal(err)
 				}
+
 				if got != want {
 					t.Errorf("seed %d: %s#%s@%s: got %d, want %d\n%s%s", seed, o, relation, s, got, want, schema, text)
 				}
@@ -299,5 +303,6 @@ func TestCheck_AgreesWithTheWellFoundedModel(t *testing.T) {
 			}
 		}
 	}
+
 	t.Logf("denied %d, allowed %d, negative cycles %d", checked[denied], checked[allowed], checked[failed])
 }

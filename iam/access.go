@@ -119,10 +119,12 @@ func (s *Service) ExplainAccess(ctx context.Context, call *Call, who Subject, na
 	if err := s.authorizeAccessQuery(ctx, v, caller, who, resource); err != nil {
 		return nil, err
 	}
+
 	out, err := s.reasons(ctx, v, who, name, resource)
 	if err != nil {
 		return nil, err
 	}
+
 	permission, err := s.permissionOn(v, resource, "listAccessBindings")
 	if err != nil {
 		return nil, err
@@ -131,12 +133,14 @@ func (s *Service) ExplainAccess(ctx context.Context, call *Call, who Subject, na
 	if err != nil {
 		return nil, err
 	}
+
 	if out.Allowed {
 		return out, cmp.Or(out.denyIfDisabled(v, who), out.addNames(v, mayList))
 	}
 	if mayList {
 		return out, cmp.Or(s.suggestRoles(ctx, v, v, caller, who, name, out), out.addNames(v, true))
 	}
+
 	// The caller is inspecting their own access, possibly to a resource in another organization. Reveal the
 	// resource's ancestors only if the caller has a role on the resource.
 	for range membershipOf(v, caller.identities()).effectiveBindings(v, out.Path) {
@@ -222,6 +226,7 @@ func (s *Service) AllowedSubjects(ctx context.Context, call *Call, name string, 
 	if _, err := s.schemaName(l.view, name); err != nil {
 		return nil, "", err
 	}
+
 	all, err := s.grantedSubjects(ctx, l.view, name, resource)
 	if err != nil {
 		return nil, "", err
@@ -230,6 +235,7 @@ func (s *Service) AllowedSubjects(ctx context.Context, call *Call, name string, 
 	if err != nil {
 		return nil, "", err
 	}
+
 	from, to, next := l.pageBounds(len(all))
 	page := make([]NamedSubject, to-from)
 	for i, who := range all[from:to] {
@@ -253,12 +259,14 @@ func (s *Service) grantedSubjects(ctx context.Context, v *authz.ReservedView, na
 	if err != nil {
 		return nil, err
 	}
+
 	found := map[Subject]bool{}
 	for _, r := range path {
 		for _, b := range bindingsOn(v, r) {
 			if err := authz.Yield(ctx); err != nil {
 				return nil, err
 			}
+
 			grants, err := s.roleGrants(v, b.RoleID, name)
 			if err != nil {
 				return nil, err
@@ -267,6 +275,7 @@ func (s *Service) grantedSubjects(ctx context.Context, v *authz.ReservedView, na
 				continue
 			}
 			found[b.Subject] = true
+
 			if b.Subject.Type != GroupSubject {
 				continue
 			}
@@ -276,6 +285,7 @@ func (s *Service) grantedSubjects(ctx context.Context, v *authz.ReservedView, na
 			}
 		}
 	}
+
 	return slices.SortedFunc(maps.Keys(found), func(a, b Subject) int {
 		return cmp.Or(cmp.Compare(slices.Index(subjectTypes, a.Type), slices.Index(subjectTypes, b.Type)), cmp.Compare(a.ID, b.ID))
 	}), nil
@@ -434,6 +444,7 @@ func (l *listing) sortedGrants(ctx context.Context, grants iter.Seq2[grant, erro
 	const bindingBytes, bindingsPerRaise = 256, 1024
 	lease := l.s.tenant.Scheduler().Memory.Lease(work.Of(ctx).Owner())
 	defer lease.Release()
+
 	var out []BindingAt
 	for g, err := range grants {
 		if err != nil {
@@ -446,6 +457,7 @@ func (l *listing) sortedGrants(ctx context.Context, grants iter.Seq2[grant, erro
 		if !isSelected {
 			continue
 		}
+
 		out = append(out, g.BindingAt)
 		if len(out)%bindingsPerRaise != 0 {
 			continue
@@ -454,6 +466,7 @@ func (l *listing) sortedGrants(ctx context.Context, grants iter.Seq2[grant, erro
 			return nil, authz.WorkError(err)
 		}
 	}
+
 	slices.SortFunc(out, func(a, b BindingAt) int {
 		if a.Resource == b.Resource {
 			return compareBindings(a.Binding, b.Binding)

@@ -49,6 +49,7 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 	if err := checkDescription(description); err != nil {
 		return nil, "", err
 	}
+
 	id, secret := credential.NewID(accessKeyPrefix), credential.NewAccessSecret()
 	op, err := s.change(ctx, call, "CreateAccessKey", "Create access key", func(c *change) error {
 		a, err := c.keyAccount(accountID, "iam.accessKeys.create")
@@ -59,10 +60,12 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 		if err != nil {
 			return err
 		}
+
 		k := newAccessKey(data, id, secret)
 		k.AccountID = a.ID
 		k.CreatedAt = c.view.Time
 		k.Description = description
+
 		c.put(accessKeyKey(id), k)
 		c.place(k.resource(), a.resource())
 		c.op.AccessKey = k.withoutSecret()
@@ -71,6 +74,7 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 	if err != nil {
 		return nil, "", err
 	}
+
 	// If the IDs differ, this call is a retry and returned the access key of the first call. The secret
 	// generated above does not belong to that key.
 	if op.AccessKey.ID != id {

@@ -44,6 +44,7 @@ func (s *Service) CreateAccount(ctx context.Context, call *Call, folder string, 
 	if err := about.check(); err != nil {
 		return nil, err
 	}
+
 	return s.change(ctx, call, "CreateServiceAccount", "Create service account", func(c *change) error {
 		parent := Resource{FolderKind, folder}
 		path, err := c.requireActive(parent)
@@ -53,6 +54,7 @@ func (s *Service) CreateAccount(ctx context.Context, call *Call, folder string, 
 		if err := c.require("iam.serviceAccounts.create", parent); err != nil {
 			return err
 		}
+
 		cloud := path[1]
 		a := &Account{ID: credential.NewID(iamIDPrefix), FolderID: folder, CloudID: cloud.ID, CreatedAt: c.view.Time, About: about, ExpiresAt: expiresAt}
 		if err := c.checkExpiry(expiresAt); err != nil {
@@ -61,6 +63,7 @@ func (s *Service) CreateAccount(ctx context.Context, call *Call, folder string, 
 		if err := c.claimName(cloud, ServiceAccountKind, a.Name, a.ID); err != nil {
 			return err
 		}
+
 		c.putAccount(a)
 		c.place(a.resource(), parent)
 		c.op.Account = a

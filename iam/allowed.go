@@ -39,11 +39,13 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 	if err := l.authorizeAllowedQuery(ctx, &q); err != nil {
 		return nil, "", err
 	}
+
 	m, err := s.memberships(l.current, q.Subject)
 	if err != nil {
 		return nil, "", err
 	}
 	identities := m.subjects()
+
 	var page []Resource
 	position := -1
 	for r, err := range l.candidates(ctx, &q) {
@@ -54,6 +56,7 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 		if position < l.offset {
 			continue
 		}
+
 		isAllowed, err := holds(ctx, l.current, identities, q.Permission, r)
 		if err != nil {
 			return nil, "", err
@@ -61,6 +64,7 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 		if !isAllowed {
 			continue
 		}
+
 		// The resource may have been moved since the first page.
 		path, err := pathOf(l.current, r)
 		if err != nil {
@@ -69,6 +73,7 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 		if !slices.Contains(path, q.Within) {
 			continue
 		}
+
 		if len(page) == l.size {
 			return page, l.pageToken(position), nil
 		}
@@ -136,6 +141,7 @@ func (l *listing) grantedRoots(ctx context.Context, q *AllowedQuery) ([]Resource
 	if err != nil || isInherited {
 		return []Resource{q.Within}, err
 	}
+
 	granted := map[Resource]bool{}
 	searched := 0
 	for g, err := range m.grants(ctx, l.view) {
@@ -146,6 +152,7 @@ func (l *listing) grantedRoots(ctx context.Context, q *AllowedQuery) ([]Resource
 		if searched > maxSearchedGrants {
 			return []Resource{q.Within}, nil
 		}
+
 		grantsPermission, err := l.s.roleGrants(l.view, g.RoleID, q.Permission)
 		if err != nil {
 			return nil, err
@@ -154,6 +161,7 @@ func (l *listing) grantedRoots(ctx context.Context, q *AllowedQuery) ([]Resource
 			granted[g.Resource] = true
 		}
 	}
+
 	var roots []Resource
 	for r := range granted {
 		path, err := pathOf(l.view, r)

@@ -57,6 +57,7 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 	if err := checkDescription(k.Description); err != nil {
 		return nil, "", err
 	}
+
 	secret = credential.NewAPIKey()
 	id, hash := credential.HashedID(apiKeyPrefix, secret)
 	op, err := s.change(ctx, call, "CreateApiKey", "Create API key", func(c *change) error {
@@ -71,6 +72,7 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 		if err := c.checkExpiry(k.ExpiresAt); err != nil {
 			return err
 		}
+
 		k := k
 		k.ID = id
 		k.Scopes = scopes
@@ -78,6 +80,7 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 		k.CreatedAt = c.view.Time
 		k.Masked = credential.MaskSecret(secret)
 		k.Hash = hash[:]
+
 		c.put(apiKeyKey(id), &k)
 		c.place(k.resource(), a.resource())
 		c.op.APIKey = &k
@@ -86,6 +89,8 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (creat
 	if err != nil {
 		return nil, "", err
 	}
+
+	// If the IDs differ, this call is a retry, and the secret does not belong to the key of the first call.
 	if op.APIKey.ID != id {
 		return nil, "", keyAlreadyCreated(op.APIKey.ID)
 	}
@@ -168,14 +173,17 @@ func (s *Service) UpdateAPIKey(ctx context.Context, call *Call, u APIKeyUpdate) 
 	if err := checkDescription(u.Description); err != nil {
 		return nil, err
 	}
+
 	return s.change(ctx, call, "UpdateApiKey", "Update API key", func(c *change) error {
 		k, err := c.apiKey(u.ID, "iam.apiKeys.update")
 		if err != nil {
 			return err
 		}
+
 		if slices.Contains(u.Fields, FieldDescription) {
 			k.Description = u.Description
 		}
+
 		if slices.Contains(u.Fields, FieldScopes) && !slices.Equal(k.Scopes, u.Scopes) {
 			scopes, err := c.resolveScopes(u.Scopes)
 			if err != nil {
@@ -188,6 +196,7 @@ func (s *Service) UpdateAPIKey(ctx context.Context, call *Call, u APIKeyUpdate) 
 			}
 			k.Scopes = scopes
 		}
+
 		if slices.Contains(u.Fields, FieldExpiresAt) && k.ExpiresAt != u.ExpiresAt {
 			if err := c.checkExpiry(u.ExpiresAt); err != nil {
 				return err
@@ -197,6 +206,7 @@ func (s *Service) UpdateAPIKey(ctx context.Context, call *Call, u APIKeyUpdate) 
 			}
 			k.ExpiresAt = u.ExpiresAt
 		}
+
 		c.put(apiKeyKey(k.ID), k)
 		c.op.Resource = k.resource()
 		c.op.APIKey = k

@@ -72,11 +72,13 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Autho
 	if !v.HasSchema() {
 		return Authorized{}, notInitialized()
 	}
+
 	caller, err := s.callerOfRequest(&v, r.Token, r.APIKey, r.Signature, r.Subject)
 	if err != nil {
 		return Authorized{}, err
 	}
 	out = Authorized{Caller: caller, Token: v.Token}
+
 	grantedAt, err := s.decide(ctx, &v, caller, r.Permission, r.Path)
 	if err != nil {
 		return out, err
@@ -85,6 +87,7 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Autho
 	if !r.Explain {
 		return out, nil
 	}
+
 	// Copy v, so that it escapes to the heap only for requests with Explain.
 	escaping := v
 	out.Binding, out.Path, err = s.explain(ctx, &escaping, caller, r.Permission, r.Path, grantedAt)
@@ -168,6 +171,7 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 	if err != nil {
 		return -1, err
 	}
+
 	if len(path) == 0 || len(path) > maxPath {
 		return -1, invalid("resource_path", "", fmt.Sprintf("a path must have 1 to %d resources", maxPath), "send the resource first, then its parents")
 	}
@@ -179,6 +183,7 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 			return -1, atField(fmt.Sprintf("resource_path[%d]", i), unknownKind(path[i].Kind))
 		}
 	}
+
 	if !c.inScope(known.catalog, permission) {
 		return -1, nil
 	}
@@ -195,6 +200,7 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 			}
 			continue
 		}
+
 		parent, hasParent := v.First(&parentShape, found)
 		stored := hasParent || r.Kind == OrganizationKind
 		if stored {
@@ -202,6 +208,7 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 				return -1, err
 			}
 		}
+
 		if len(c.revokedIn) > 0 {
 			// Copy v, so that it escapes to the heap only for callers with a revoked login.
 			escaping := *v
@@ -209,6 +216,7 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 				return -1, err
 			}
 		}
+
 		a, err := holdsOn(ctx, v, c.identities(), permission, name, o, found)
 		total.Reads += a.Reads
 		if err != nil {

@@ -97,6 +97,7 @@ func (s *Service) BatchAuthorize(ctx context.Context, r *BatchRequest) (_ *Batch
 			s.tenant.RecordCheck(ctx, &view, r.Consistency.Mode, allowed[i], err, query)
 		}
 	}()
+
 	v, err := s.view(ctx, r.Consistency)
 	if err != nil {
 		return nil, err
@@ -105,6 +106,7 @@ func (s *Service) BatchAuthorize(ctx context.Context, r *BatchRequest) (_ *Batch
 	if caller, err = s.callerOfRequest(v, r.Token, r.APIKey, r.Signature, r.Subject); err != nil {
 		return nil, err
 	}
+
 	defer v.ShareTask()()
 	out := &BatchResult{Caller: caller, Token: v.Token}
 	for i, a := range actions {
@@ -113,11 +115,13 @@ func (s *Service) BatchAuthorize(ctx context.Context, r *BatchRequest) (_ *Batch
 				return nil, err
 			}
 		}
+
 		result, err := s.decideAction(ctx, v, caller, a, r.Explain)
 		if err != nil {
 			return nil, atField(fmt.Sprintf("%s[%d]", field, i), err)
 		}
 		allowed[i] = result.Allowed
+
 		if result.Allowed && r.Filter != AllResults {
 			continue
 		}

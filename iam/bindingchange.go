@@ -121,6 +121,7 @@ func (c *change) beginBindings(resource Resource) (*bindingsChange, error) {
 	if err := c.require(permission, resource); err != nil {
 		return nil, err
 	}
+
 	b := &bindingsChange{
 		c:        c,
 		resource: resource,
@@ -132,6 +133,7 @@ func (c *change) beginBindings(resource Resource) (*bindingsChange, error) {
 	if b.organization, err = c.organizationOf(resource); err != nil {
 		return nil, err
 	}
+
 	for _, old := range bindingsOn(withExpired(c.view), resource) {
 		if old.hasExpired(c.view.Time) {
 			b.expired[old.key()] = old.ExpiresAt
@@ -140,6 +142,7 @@ func (c *change) beginBindings(resource Resource) (*bindingsChange, error) {
 		}
 	}
 	b.count = len(b.before)
+
 	c.op.Resource = resource
 	c.put(bindingsKey(resource), c.op.ID)
 	c.expire(bindingsKey(resource), bindingsTTL)
@@ -175,6 +178,7 @@ func (c *change) requireTuple(k tuple.Key) {
 // commit fail.
 func (b *bindingsChange) set(wanted []Binding) error {
 	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: bindingsKey(b.resource)})
+
 	// expiries maps the key of each wanted binding to its ExpiresAt.
 	expiries := map[Binding]int64{}
 	// unchanged holds the keys of requested bindings that have already expired. Their tuples are left alone.
@@ -192,6 +196,7 @@ func (b *bindingsChange) set(wanted []Binding) error {
 			continue
 		}
 		expiries[binding.key()] = binding.ExpiresAt
+
 		if err := b.requireSubject(binding.Subject); err != nil {
 			return atField(setField(i), err)
 		}
@@ -202,6 +207,7 @@ func (b *bindingsChange) set(wanted []Binding) error {
 			return atField(setField(i), err)
 		}
 	}
+
 	// Remove the unwanted bindings. Include expired ones, which would become valid again if the cluster's
 	// time were set back.
 	for _, old := range bindingsOn(withExpired(b.c.view), b.resource) {
@@ -260,8 +266,10 @@ func (b *bindingsChange) add(binding Binding) error {
 	if err != nil {
 		return err
 	}
+
 	b.c.add(BindingAt{b.resource, binding}.tuple())
 	delete(b.expired, binding.key())
+
 	old, exists := b.before[binding.key()]
 	if !exists {
 		b.count++

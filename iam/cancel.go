@@ -39,6 +39,7 @@ func (c *change) cancel(id string) (*Operation, error) {
 	if err != nil || !found || (op.Personal && op.CreatedBy != c.caller.Subject.ID) {
 		return nil, orElse(err, noOperation(id))
 	}
+
 	if err := c.caller.requireNotRevokedOn(c.view, op.scope(c.view)); err != nil {
 		return nil, err
 	}
@@ -48,6 +49,7 @@ func (c *change) cancel(id string) (*Operation, error) {
 			return nil, err
 		}
 	}
+
 	if op.Done {
 		return nil, detailedError(apierr.InvalidState, apierr.Case("operation_done"), "the operation has finished", "it can no longer be canceled")
 	}
@@ -72,6 +74,7 @@ func (c *change) cancel(id string) (*Operation, error) {
 	op.Done = true
 	op.Canceled = true
 	op.ModifiedAt = c.view.Time
+
 	e := c.call.event(op.Kind)
 	e.Status = EventCanceled
 	e.Operation = op.ID

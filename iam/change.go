@@ -61,6 +61,7 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 			}
 			return done, err
 		}
+
 		c.op = &Operation{
 			ID:           credential.NewID(iamIDPrefix),
 			Kind:         kind,
@@ -74,12 +75,14 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 		if err := do(c); err != nil {
 			return nil, err
 		}
+
 		c.saveOperation()
 		e, err := c.event()
 		if err != nil {
 			return nil, err
 		}
 		c.setEvent(e)
+
 		if err := c.awaitPrecedence(); err != nil {
 			return nil, err
 		}
@@ -89,6 +92,7 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 			call.Seen = c.op.Token
 			return c.op, nil
 		}
+
 		if !isConflict(commitErr) {
 			return nil, commitErr
 		}
@@ -254,6 +258,7 @@ func (c *change) earlierOperation() (*Operation, error) {
 	if c.call.Idempotency == "" {
 		return nil, nil
 	}
+
 	var done idempotencyRecord
 	found, err := c.load(c.idempotencyKey(), &done)
 	if err != nil || !found {
@@ -268,6 +273,7 @@ func (c *change) earlierOperation() (*Operation, error) {
 			Fix:     "use a new key for each different request",
 		}
 	}
+
 	var op Operation
 	if found, err = load(c.view, operationKey(done.Operation), &op); err != nil {
 		return nil, err

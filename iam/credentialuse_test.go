@@ -33,6 +33,7 @@ func TestFacts_CountersOfCredentials(t *testing.T) {
 	s := newTestIAM(t)
 	counts := s.countUses()
 	ctx := t.Context()
+
 	robot := s.newAccount("robot", s.folder())
 	authorized, err := s.AddKey(ctx, s.owner, robot.ID, "", otherKeys().public)
 	if err != nil {
@@ -43,6 +44,7 @@ func TestFacts_CountersOfCredentials(t *testing.T) {
 	if err := s.maintain(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, row := range []struct {
 		name  string // the metric's name without the prefix "service_account."
 		event CredentialEvent

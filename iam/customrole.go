@@ -188,6 +188,7 @@ func (c *change) countRoles(organization string, roles, permissions int) error {
 	if _, err := c.load(roleTotalsKey(organization), &before); err != nil {
 		return err
 	}
+
 	after := roleTotals{Roles: before.Roles + roles, Permissions: before.Permissions + permissions, Operation: c.op.ID}
 	if roles > 0 && after.Roles > MaxCustomRoles {
 		return &Error{
@@ -210,6 +211,7 @@ func (c *change) countRoles(organization string, roles, permissions int) error {
 			Err: &LimitError{Name: "iam.rolePermissions.count", Limit: maxOrganizationGrants, Usage: int64(before.Permissions), Required: int64(after.Permissions)},
 		}
 	}
+
 	c.put(roleTotalsKey(organization), after)
 	return nil
 }
@@ -221,6 +223,7 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 	if len(permissions) == 0 || len(permissions) > MaxRolePermissions {
 		return invalid(FieldPermissions, "", fmt.Sprintf("a role must have 1 to %d permissions", MaxRolePermissions), "correct the list, or create several roles")
 	}
+
 	cat, err := c.s.catalogAt(c.view)
 	if err != nil {
 		return err
@@ -239,6 +242,7 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 	if err := c.requireAllPermissions(added, Resource{OrganizationKind, r.OrganizationID}); err != nil {
 		return err
 	}
+
 	newRoles := 0
 	if len(r.Permissions) == 0 {
 		newRoles = 1
@@ -246,6 +250,7 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 	if err := c.countRoles(r.OrganizationID, newRoles, len(sorted)-len(r.Permissions)); err != nil {
 		return err
 	}
+
 	before := r.Permissions
 	r.Permissions = sorted
 	for _, p := range before {

@@ -64,6 +64,7 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 	if !ok {
 		return nil, nil
 	}
+
 	// Stored records are immutable, so the cached key is current if its record has the same address.
 	cached := s.data.Load()
 	if restored, _ := v.Record(restoredKey); cached != nil && cached.restored != string(restored) {
@@ -73,10 +74,12 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 	if cached != nil && unsafe.SliceData(cached.record) == unsafe.SliceData(record) && len(cached.record) == len(record) {
 		return cached, nil
 	}
+
 	var r dataKeyRecord
 	if _, err := load(v, dataKeyKey, &r); err != nil {
 		return nil, err
 	}
+
 	k := &dataKey{record: record, restored: restoredClusterID(v)}
 	// If the record holds the same data key as before, reuse the decrypted copy. This works even without the
 	// new master key.
@@ -93,12 +96,14 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 			return nil, err
 		}
 		k.sessions = k.ForCluster(k.restored)
+
 		decoy := newAccessKey(k.DataKey, decoyID, credential.NewAccessSecret())
 		// Fill in the fields, so that the decoy takes as long to decode as a real record.
 		decoy.AccountID = decoyID
 		decoy.CreatedAt = v.Time
 		k.decoy = encode(decoy)
 	}
+
 	s.data.Store(k)
 	return k, nil
 }

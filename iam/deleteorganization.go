@@ -58,9 +58,11 @@ func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 		// Commit these removals first. A role can be deleted only when no tuple refers to it.
 		return false, nil
 	}
+
 	if gone, err := w.deleteRoles(r); err != nil || !gone {
 		return false, err
 	}
+
 	// Loading the record makes the commit fail if it changes. This keeps two nodes from both decrementing the
 	// organization count.
 	var o Organization
@@ -72,6 +74,7 @@ func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 		c.countOrganizations(-1)
 		c.releaseName(allOrganizations, OrganizationKind, o.Name)
 	}
+
 	for _, key := range []string{organizationKey(r.ID), cloudsKey(r.ID), roleTotalsKey(r.ID), departuresKey(r.ID)} {
 		c.drop(key)
 	}

@@ -27,6 +27,7 @@ func deleteFullOrganization(t *testing.T) {
 	s := newTestIAM(t)
 	ann := s.newUser("ann")
 	s.give("viewer", ann, s.folder())
+
 	made, owner := s.newOrganization("globex")
 	gone := []string{made.OrganizationID, made.CloudID, made.FolderID, made.AccountID, made.KeyID}
 	records := []string{organizationKey(made.OrganizationID), cloudsKey(made.OrganizationID), roleTotalsKey(made.OrganizationID)}
@@ -39,15 +40,18 @@ func deleteFullOrganization(t *testing.T) {
 		eve := s.newFederatedUser(staff, "eve")
 		role := s.done(s.CreateRole(t.Context(), s.owner, s.OrganizationID, "mine", "", []string{"compute.instances.get"})).Role
 		cloud := s.done(s.CreateCloud(t.Context(), s.owner, s.OrganizationID, About{Name: "second"})).Resource
+
 		s.give(role.ID, eve, cloud)
 		s.give(CloudOwner, bob, cloud)
 		s.give(OrganizationOwner, ann, s.organization())
 		s.give("viewer", group.subject(), s.folder())
 		s.give("viewer", staff.users(), s.cloud())
+
 		// This is what remains if a role is granted on a resource while that is being deleted.
 		s.storeMany(1, func(c *change, id string) {
 			c.add(BindingAt{Resource{"compute.disk", id}, Binding{RoleID: role.ID, Subject: Subject{System, AllUsers}}}.tuple())
 		})
+
 		gone = append(gone, role.ID, bob.ID, account.ID, group.ID, staff.ID, eve.ID, cloud.ID)
 		records = append(records, userKey(bob.ID), accountKey(account.ID), groupKey(group.ID), federationKey(staff.ID),
 			userKey(eve.ID), roleKey(role.ID), cloudKey(cloud.ID),
@@ -59,6 +63,7 @@ func deleteFullOrganization(t *testing.T) {
 	if left := s.traces(append(gone, "vm")...); len(left) > 0 {
 		t.Errorf("still stored: %v, want nothing", left)
 	}
+
 	v := s.now()
 	for _, key := range records {
 		if _, found := v.Record(key); found {
@@ -68,6 +73,7 @@ func deleteFullOrganization(t *testing.T) {
 	if count, _ := numberAt(v, organizationCountKey); count != 1 {
 		t.Errorf("got %d organizations, want 1", count)
 	}
+
 	if !slices.ContainsFunc(s.operationsOn(s.organization()), func(o *Operation) bool { return o.ID == op.ID }) {
 		t.Error("operators do not see the deletion")
 	}
@@ -83,6 +89,7 @@ func TestDeleteOrganization_WaitsAndCanBeCanceled(t *testing.T) {
 	made, owner := s.newOrganization("globex")
 	staff := s.newAccount("second-operator", s.folder())
 	s.give(OrganizationOwner, staff, s.organization())
+
 	id, in := made.OrganizationID, Resource{OrganizationKind, made.OrganizationID}
 	op, err := s.DeleteOrganization(t.Context(), s.owner, id, 0)
 	if err != nil || op.Done || op.DeleteAfter != s.clock.Load()+int64(24*time.Hour) {
@@ -91,6 +98,7 @@ func TestDeleteOrganization_WaitsAndCanBeCanceled(t *testing.T) {
 	if o, err := s.Organization(t.Context(), owner, id); err != nil || o.Status != PendingDeletion || o.DeleteAfter != op.DeleteAfter {
 		t.Error(o, err)
 	}
+
 	ctx := t.Context()
 	for what, create := range map[string]func() (*Operation, error){
 		"cloud":   func() (*Operation, error) { return s.CreateCloud(ctx, owner, id, About{Name: "x"}) },
@@ -113,6 +121,7 @@ func TestDeleteOrganization_WaitsAndCanBeCanceled(t *testing.T) {
 			t.Errorf("%s: got %v, want RESOURCE_BEING_DELETED", what, err)
 		}
 	}
+
 	_, err = s.CancelOperation(ctx, owner, op.ID)
 	s.rejects("PERMISSION_DENIED", err)
 	if op, err = s.CancelOperation(ctx, s.as(staff), op.ID); err != nil || !op.Canceled {
@@ -123,6 +132,7 @@ func TestDeleteOrganization_WaitsAndCanBeCanceled(t *testing.T) {
 	if !resourceExists(s.now(), in) {
 		t.Error("the organization is gone")
 	}
+
 	s.renew()
 	if _, err = s.DeleteOrganization(ctx, s.owner, id, 0); err != nil {
 		t.Fatal(err)

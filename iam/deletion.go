@@ -66,10 +66,12 @@ func (c *change) deleteLater(r Resource, record container, field string, deleteA
 	case deleteAfter > now+int64(maxDeleteDelay):
 		return invalid(field, "", "the time is more than a year ahead", "use an earlier time")
 	}
+
 	state := record.lifecycle()
 	if state.Status == Deleting {
 		return beingDeleted(r)
 	}
+
 	d := deletion{Resource: r}
 	if _, err := c.load(d.key(), &d); err != nil {
 		return err
@@ -80,6 +82,7 @@ func (c *change) deleteLater(r Resource, record container, field string, deleteA
 	}
 	d.Operations = append(d.Operations, c.op.ID)
 	d.DeleteAfter = deleteAfter
+
 	// Normally a deletion waits until the watermark has reached deleteAfter. A time within the last minute is
 	// taken to mean "now" and skips the wait. Older times do not skip it: the cluster's clocks may be ahead,
 	// in which case the caller meant a time in the future.
@@ -89,6 +92,7 @@ func (c *change) deleteLater(r Resource, record container, field string, deleteA
 		state.Status = Deleting
 		d.DeleteAfter = 0
 	}
+
 	c.put(namedRecord(r), record)
 	c.saveJob(&d)
 	c.op.Resource = r
@@ -186,6 +190,7 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 	if err != nil {
 		return false, err
 	}
+
 	c := s.systemChange(ctx, v)
 	var d deletion
 	if found, err := c.load(key, &d); err != nil || !found || !d.isDue(v.Watermark()) {
@@ -201,6 +206,7 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 			return false, err
 		}
 	}
+
 	if !marked {
 		w := newCascade(c)
 		gone, err := w.runJob(&d)
@@ -216,6 +222,7 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 			}
 		}
 	}
+
 	if err := c.setJobEvent(&d, status); err != nil {
 		return false, err
 	}

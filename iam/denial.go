@@ -39,6 +39,7 @@ func (s *Service) suggestRoles(ctx context.Context, v, current *authz.ReservedVi
 			return err
 		}
 	}
+
 	known, err := s.catalogAt(v)
 	if err != nil {
 		return err
@@ -46,6 +47,7 @@ func (s *Service) suggestRoles(ctx context.Context, v, current *authz.ReservedVi
 	for _, r := range known.Roles() {
 		ids = append(ids, r.ID)
 	}
+
 	all, err := s.rolesGranting(ctx, v, ids, name)
 	if err != nil {
 		return err
@@ -53,6 +55,7 @@ func (s *Service) suggestRoles(ctx context.Context, v, current *authz.ReservedVi
 	slices.SortFunc(all, func(a, b *Role) int {
 		return cmp.Or(cmp.Compare(len(a.Permissions), len(b.Permissions)), cmp.Compare(a.ID, b.ID))
 	})
+
 	for _, r := range all {
 		level := slices.IndexFunc(path, func(on Resource) bool { return r.checkGrantable(on, who) == nil })
 		isCovered := slices.ContainsFunc(out.SuggestedRoles, func(earlier SuggestedRole) bool {
@@ -115,6 +118,7 @@ func (s *Service) ExplainPastDecision(ctx context.Context, call *Call, d PastDec
 	if len(d.Path) == 0 || len(d.Path) > maxPath {
 		return nil, invalid("past_decision.ancestors", "", "the path is empty or too long", "send the path of the decision")
 	}
+
 	current, caller, err := s.read(ctx, call)
 	if err != nil {
 		return nil, err
@@ -124,6 +128,7 @@ func (s *Service) ExplainPastDecision(ctx context.Context, call *Call, d PastDec
 		return nil, err
 	}
 	past.Time = d.Time
+
 	// Use the first stored resource in the path. If there is none, use d.Path[0], for which permissionOn
 	// returns a "not found" error.
 	resource := d.Path[max(0, slices.IndexFunc(d.Path, func(r Resource) bool { return resourceExists(past, r) }))]
@@ -131,6 +136,7 @@ func (s *Service) ExplainPastDecision(ctx context.Context, call *Call, d PastDec
 	if err != nil {
 		return nil, err
 	}
+
 	path, err := pathOf(past, resource)
 	if err != nil {
 		return nil, err
@@ -142,6 +148,7 @@ func (s *Service) ExplainPastDecision(ctx context.Context, call *Call, d PastDec
 	if err != nil || !mayList {
 		return nil, orElse(err, denied(caller.Subject, permission, resource))
 	}
+
 	out, err := s.reasons(ctx, past, d.Subject, d.Permission, resource)
 	if err == nil && !out.Allowed {
 		err = s.suggestRoles(ctx, past, current, caller, d.Subject, d.Permission, out)

@@ -55,12 +55,14 @@ func nameSubject(v *authz.ReservedView, who Subject, organization string) (out N
 		if u.FederationID != "" {
 			out.Parent, err = nameResource(v, Resource{FederationKind, u.FederationID})
 		}
+
 	case GroupSubject:
 		var g Group
 		_, err = load(v, groupKey(who.ID), &g)
 		if g.OrganizationID == organization {
 			out.Name = g.Name
 		}
+
 	case ServiceAccount:
 		var a Account
 		if _, err := load(v, accountKey(who.ID), &a); err != nil {
@@ -134,6 +136,7 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 	if !isText(query, maxEmail) {
 		return nil, "", invalid("query", "", "invalid query", "use up to 320 bytes of printable text")
 	}
+
 	l, err := s.list(ctx, call, p, "subjects "+organization+" "+query)
 	if err != nil {
 		return nil, "", err
@@ -141,10 +144,12 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 	if err := s.authorizeSubjectSearch(ctx, l.current, l.caller, organization); err != nil {
 		return nil, "", err
 	}
+
 	subjects, err := subjectsIn(ctx, l.view, Resource{OrganizationKind, organization})
 	if err != nil {
 		return nil, "", err
 	}
+
 	defer l.view.ShareTask()()
 	part := strings.ToLower(query)
 	var all []NamedSubject
@@ -160,6 +165,7 @@ func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, 
 			all = append(all, n)
 		}
 	}
+
 	slices.SortFunc(all, func(a, b NamedSubject) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil

@@ -52,6 +52,7 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 	if err != nil {
 		return nil, err
 	}
+
 	claims := credential.Claims{ID: caller.TokenID, SubjectType: string(caller.Subject.Type), SubjectID: caller.Subject.ID, KeyID: caller.KeyID}
 	if r.AccountID == "" || r.AccountID == caller.Subject.ID {
 		// Unlike other credentials, an ephemeral key has no scopes and cannot outlive the caller's token. It
@@ -82,6 +83,7 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 			return nil, err
 		}
 	}
+
 	call.Seen = seen
 	session := &credential.Session{AccessKeyID: credential.NewID(ephemeralPrefix), Name: r.SessionName, Claims: claims}
 	token, secret := data.sessions.SignSession(session)

@@ -82,6 +82,7 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	if q.On != (Resource{}) && !strings.Contains(q.On.Kind, ".") {
 		return nil, unknownKind(q.On.Kind)
 	}
+
 	v, caller, err := s.read(ctx, call)
 	if err != nil {
 		return nil, err
@@ -90,6 +91,7 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	if err := s.prepareEventReader(&r); err != nil {
 		return nil, err
 	}
+
 	readers := slices.Clip(r.organizations)
 	if len(readers) == 0 {
 		return &EventPage{}, nil
@@ -97,6 +99,7 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	if slices.Contains(readers, r.firstOrganization.ID) {
 		readers = append(readers, operatorsReader)
 	}
+
 	page, err := s.tenant.Audit(ctx, audit.Query{
 		Since:         q.Since,
 		Until:         q.Until,
@@ -326,10 +329,12 @@ func (r *eventReader) read(record *audit.Record) (*RecordedEvent, error) {
 	if record.Kind == audit.Gap {
 		return &RecordedEvent{Record: record, Event: Event{Kind: gapEvent}}, nil
 	}
+
 	e, err := r.eventIn(record)
 	if err != nil {
 		return nil, err
 	}
+
 	out := &RecordedEvent{Record: record, Event: *e}
 	for i, resource := range e.Path {
 		name := e.Name
@@ -341,6 +346,7 @@ func (r *eventReader) read(record *audit.Record) (*RecordedEvent, error) {
 		}
 		out.PathNames = append(out.PathNames, name)
 	}
+
 	var organization Resource
 	if i := slices.IndexFunc(e.Path, func(p Resource) bool { return p.Kind == OrganizationKind }); i >= 0 {
 		organization = e.Path[i]
@@ -394,11 +400,13 @@ func (r *eventReader) addChanges(e *RecordedEvent) error {
 		written = append(written, t)
 		added[t.Key()] = t
 	}
+
 	for _, text := range e.Record.Deleted {
 		t, err := tuple.ParseTuple(text)
 		if err != nil {
 			return internalError("read the event "+e.Record.ID, err)
 		}
+
 		replacement, isReplaced := added[t.Key()]
 		if replacement == t {
 			delete(added, t.Key())
@@ -410,6 +418,7 @@ func (r *eventReader) addChanges(e *RecordedEvent) error {
 			return err
 		}
 	}
+
 	for _, t := range written {
 		if _, isChange := added[t.Key()]; !isChange {
 			continue
@@ -437,11 +446,13 @@ func (r *eventReader) addChange(e *RecordedEvent, t tuple.Tuple, removed bool) e
 		// A binding of a custom role has three tuples. Report only the one whose object is the resource.
 		return nil
 	}
+
 	if resource != e.Path[0] {
 		if ok, err := r.canSee(resource); err != nil || !ok {
 			return err
 		}
 	}
+
 	if t.Object.Type == groupType {
 		d := MemberDelta{Remove: removed, Member: subjectOf(t.Subject)}
 		if resource != e.Path[0] {

@@ -50,6 +50,7 @@ func TestFacts_AuditEvents(t *testing.T) {
 	named := func(name string) About { return About{Name: name, Description: "changed"} }
 	description := []string{FieldDescription}
 	viewer := []BindingDelta{{Binding: Binding{RoleID: "viewer", Subject: robot}}}
+
 	// last is the resource that an earlier row has created.
 	var last Resource
 	create := func(op *Operation, err error) error {
@@ -59,6 +60,7 @@ func TestFacts_AuditEvents(t *testing.T) {
 		return err
 	}
 	only := func(_ *Operation, err error) error { return err }
+
 	for _, row := range []struct {
 		name string
 		do   func() error
@@ -142,6 +144,7 @@ func TestFacts_AuditEvents(t *testing.T) {
 			} else if err := row.do(); err != nil {
 				t.Fatal(err)
 			}
+
 			all := s.events(s.owner, Resource{})
 			if got := typesOf(all[before:]); len(got) == 0 || got[0] != row.name {
 				t.Fatalf("got events %q, want %q first", got, row.name)

@@ -77,6 +77,7 @@ func (s *Service) actorsOf(ctx context.Context, v *authz.ReservedView, caller *P
 		if err != nil {
 			return nil, err
 		}
+
 		for _, who := range direct {
 			known[who] = true
 			named, err := nameSubject(v, who, organization)
@@ -84,6 +85,7 @@ func (s *Service) actorsOf(ctx context.Context, v *authz.ReservedView, caller *P
 				return nil, err
 			}
 			actors = append(actors, named)
+
 			if who.Type != ServiceAccount {
 				continue
 			}
@@ -96,6 +98,7 @@ func (s *Service) actorsOf(ctx context.Context, v *authz.ReservedView, caller *P
 			}
 		}
 	}
+
 	slices.SortFunc(actors, func(a, b NamedSubject) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	return actors, nil
 }
@@ -108,6 +111,7 @@ func (s *Service) directActors(ctx context.Context, v *authz.ReservedView, accou
 	if err := s.addHolders(ctx, v, candidates, resource, permissionsToActAs); err != nil {
 		return nil, err
 	}
+
 	credentials, err := children(ctx, v, resource, FederatedCredentialKind)
 	if err != nil {
 		return nil, err
@@ -121,6 +125,7 @@ func (s *Service) directActors(ctx context.Context, v *authz.ReservedView, accou
 			return nil, err
 		}
 	}
+
 	var actors []Subject
 	for who := range candidates {
 		if known[who] {
@@ -230,6 +235,7 @@ func (c *change) warnOfExposure(b BindingAt, organization string) error {
 	default:
 		return nil
 	}
+
 	for _, id := range accounts {
 		if len(c.op.Warnings) > maxWarnings {
 			return nil
@@ -237,6 +243,7 @@ func (c *change) warnOfExposure(b BindingAt, organization string) error {
 		if err := authz.Yield(c.ctx); err != nil {
 			return err
 		}
+
 		var a Account
 		found, err := load(c.view, accountKey(id), &a)
 		if err == nil && found {

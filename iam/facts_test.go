@@ -67,6 +67,7 @@ func TestFacts_ResourceKinds(t *testing.T) {
 	viewer, onCloud, onOrganization := s.newAccount("v", s.folder(), "viewer"), s.newAccount("c", s.folder()), s.newAccount("o", s.folder())
 	s.give("viewer", onCloud, s.cloud())
 	s.give("viewer", onOrganization, s.organization())
+
 	account := Resource{ServiceAccountKind, robot.ID}
 	key, err := s.AddKey(t.Context(), s.owner, robot.ID, "", otherKeys().public)
 	if err != nil {
@@ -77,6 +78,7 @@ func TestFacts_ResourceKinds(t *testing.T) {
 	})).Resource
 	federated := s.done(s.CreateFederatedCredential(t.Context(), s.owner, robot.ID, federation.ID, "job")).Resource
 	lone := s.newAccount("lone", s.folder())
+
 	for _, row := range []struct {
 		kind, permission string
 		below            Resource
@@ -116,6 +118,7 @@ func TestFacts_ResourceKinds(t *testing.T) {
 			as := map[string]RunsAs{"compute.instanceGroup": {AccountID: robot.ID}, "k8s.cluster": {AccountID: robot.ID, NodeAccountID: robot.ID}}
 			s.done(s.Register(t.Context(), s.owner, r, row.below, as[row.kind]))
 		}
+
 		for _, who := range []Subject{viewer, onCloud, onOrganization} {
 			if !s.allows(who, row.permission, r) {
 				t.Errorf("%s: %s, viewer above it, lacks %s", row.kind, who, row.permission)
@@ -124,6 +127,7 @@ func TestFacts_ResourceKinds(t *testing.T) {
 		if s.allows(lone, row.permission, r) {
 			t.Errorf("%s: a subject without a role has %s, want denied", row.kind, row.permission)
 		}
+
 		if row.kind == KeyKind || row.below == account {
 			continue // the parent of these kinds is a service account
 		}
@@ -134,6 +138,7 @@ func TestFacts_ResourceKinds(t *testing.T) {
 		}
 		s.done(s.SetBindings(t.Context(), s.owner, r, nil))
 	}
+
 	for _, kind := range []string{
 		OrganizationKind, CloudKind, FolderKind, GroupKind, "organization-manager.federation", "billing.account", "quota-manager.quotaRequest",
 	} {

@@ -54,6 +54,7 @@ func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, acc
 	if workload == "" || !isText(workload, maxWorkload*utf8.UTFMax) || utf8.RuneCountInString(workload) > maxWorkload {
 		return nil, invalid("external_subject_id", workload, "invalid subject", "use the claim \"sub\" of the workload's ID tokens: 1 to 1,000 printable characters")
 	}
+
 	return s.change(ctx, call, "CreateFederatedCredential", "Create federated credential", func(c *change) error {
 		a, err := c.account(accountID, "iam.federatedCredentials.create")
 		if err != nil {
@@ -62,6 +63,7 @@ func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, acc
 		if err := c.authorizeActAs(a.subject()); err != nil {
 			return err
 		}
+
 		f, err := c.workloadFederation(federationID, "iam.workloadIdentityFederations.use")
 		if err != nil {
 			return err
@@ -69,10 +71,12 @@ func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, acc
 		if err := c.requireSameOrganization(a, f); err != nil {
 			return err
 		}
+
 		k := &FederatedCredential{ID: credential.NewID(federatedCredentialPrefix), AccountID: a.ID, FederationID: f.ID, Workload: workload, CreatedAt: c.view.Time}
 		if err := c.checkCredentialLimits(k); err != nil {
 			return err
 		}
+
 		c.put(federatedCredentialKey(k.ID), k)
 		c.place(k.resource(), a.resource())
 		c.add(k.listEntry())

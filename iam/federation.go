@@ -177,11 +177,13 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 	if err := u.About.checkUpdate(); err != nil {
 		return nil, err
 	}
+
 	return s.change(ctx, call, "UpdateFederation", "Update federation", func(c *change) error {
 		f, err := c.federation(u.ID, "organization-manager.federations.update")
 		if err != nil {
 			return err
 		}
+
 		name := f.Name
 		f.update(u.About, u.Fields)
 		if slices.Contains(u.Fields, FieldIgnoreCase) && f.IgnoreCase != u.IgnoreCase {
@@ -190,6 +192,7 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 			}
 			f.IgnoreCase = u.IgnoreCase
 		}
+
 		if slices.Contains(u.Fields, FieldCreateUsers) {
 			if u.CreateUsers && !f.CreateUsers {
 				if err := c.authorizeAddUsers(f.OrganizationID, f.ID); err != nil {
@@ -198,9 +201,11 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 			}
 			f.CreateUsers = u.CreateUsers
 		}
+
 		maxAge := f.SAML.CookieMaxAge
 		f.SAML.update(&u.SAML, u.Fields)
 		f.Provider.endOldLogins(time.Duration(maxAge), time.Duration(f.SAML.CookieMaxAge), c.view)
+
 		c.op.Federation = f
 		return c.update(f.resource(), Resource{OrganizationKind, f.OrganizationID}, name, f.Name, f)
 	})

@@ -28,6 +28,7 @@ func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description
 	if len(users) == 0 || len(users) > MaxFederationUsers {
 		return nil, invalid("subject_ids", "", fmt.Sprintf("a call can change 1 to %d users", MaxFederationUsers), "use several calls")
 	}
+
 	batchNumber := 0
 	call.kind = kind
 	for batch := range slices.Chunk(users, size) {
@@ -38,6 +39,7 @@ func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description
 		if call.Idempotency != "" && batchNumber > 1 {
 			batchCall.Idempotency = fmt.Sprintf("%s\x00%d", call.Idempotency, batchNumber)
 		}
+
 		op, err = s.change(ctx, &batchCall, kind, description, func(c *change) error {
 			f, err := c.federation(federationID, permission)
 			if err != nil {
@@ -70,6 +72,7 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 			return nil, atField(fmt.Sprintf("name_ids[%d]", i), err)
 		}
 	}
+
 	const permission = "organization-manager.federations.addUserAccounts"
 	return s.changeUsers(ctx, call, "AddFederatedUserAccounts", "Add users to federation", permission, federationID, names, addUsersBatch,
 		func(c *change, f *Federation, batch []string) error {
@@ -79,12 +82,14 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 			if err := c.authorizeAddUsers(f.OrganizationID, f.ID); err != nil {
 				return err
 			}
+
 			seen := map[string]bool{}
 			for _, name := range batch {
 				if seen[f.nameID(name)] {
 					continue
 				}
 				seen[f.nameID(name)] = true
+
 				u, err := c.federatedUser(f, name)
 				if err != nil {
 					return err
@@ -145,6 +150,7 @@ func (s *Service) FederationUsers(ctx context.Context, call *Call, id, name stri
 	if err := checkID("federation_id", id); err != nil {
 		return nil, "", err
 	}
+
 	l, err := s.list(ctx, call, p, "federated users "+id+" "+name)
 	if err != nil {
 		return nil, "", err
@@ -152,10 +158,12 @@ func (s *Service) FederationUsers(ctx context.Context, call *Call, id, name stri
 	if err := l.requirePermission(ctx, "organization-manager.federations.listUserAccounts", Resource{FederationKind, id}); err != nil {
 		return nil, "", err
 	}
+
 	f, err := federationAt(l.view, id)
 	if err != nil || f == nil {
 		return nil, "", orNotFound(err, Resource{FederationKind, id})
 	}
+
 	var ids []string
 	if name == "" {
 		for who := range usersOf(l.view, f) {

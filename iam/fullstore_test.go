@@ -43,6 +43,7 @@ func testRevocations(t *testing.T, s *testIAM, isFull *atomic.Bool, reason strin
 		t.Fatal(err)
 	}
 	token := s.as(bound)
+
 	registrar := Registrar{Service: "compute", AccountID: bound.ID}
 	s.done(s.AddRegistrar(ctx, s.owner, registrar))
 	vm := Resource{"compute.instance", "vm"}
@@ -57,6 +58,7 @@ func testRevocations(t *testing.T, s *testIAM, isFull *atomic.Bool, reason strin
 	if e := s.rejection(reason, err); e.Code() != code {
 		t.Errorf("got %v (%v), want %v", e.Code(), e, code)
 	}
+
 	_, err = s.UpdateBindings(ctx, s.owner, in, []BindingDelta{{Binding: viewer(group.subject())}})
 	s.rejects(reason, err)
 	_, err = s.UpdateGroupMembers(ctx, s.owner, group.ID, []MemberDelta{{Member: suspended}})
@@ -104,8 +106,10 @@ func testRevocations(t *testing.T, s *testIAM, isFull *atomic.Bool, reason strin
 			t.Errorf("revoke %s: got %v, want success", name, err)
 		}
 	}
+
 	_, err = s.ReactivateAccount(ctx, s.owner, suspended.ID)
 	s.rejects(reason, err)
+
 	s.done(s.DeleteFolder(ctx, s.owner, in.ID, s.clock.Load()))
 	var e *Error
 	if _, err := s.Account(ctx, s.owner, bound.ID); !errors.As(err, &e) || e.Code() != apierr.CodeNotFound {

@@ -146,6 +146,7 @@ func (c *change) authorizeGrantRolesOf(who Subject) error {
 		if !isRole(t.Relation) {
 			continue
 		}
+
 		b := bindingOf(t)
 		role, known := roles[b.RoleID]
 		if !known {
@@ -158,6 +159,7 @@ func (c *change) authorizeGrantRolesOf(who Subject) error {
 		if role == nil {
 			continue
 		}
+
 		examined++
 		if examined > maxGroupBindings {
 			return limitExceeded(apierr.LimitComparedBindings, maxGroupBindings,

@@ -180,6 +180,7 @@ func (s *Service) UpdateGroupMappingItems(ctx context.Context, call *Call, feder
 	if len(deltas) == 0 || len(deltas) > maxMappingItems {
 		return nil, invalid(field, "", fmt.Sprintf("a call can change 1 to %d items", maxMappingItems), "use several calls")
 	}
+
 	last := map[GroupMappingItem]int{}
 	for i, d := range deltas {
 		if err := d.Item.check(); err != nil {
@@ -187,6 +188,7 @@ func (s *Service) UpdateGroupMappingItems(ctx context.Context, call *Call, feder
 		}
 		last[d.Item] = i
 	}
+
 	return s.changeGroupMapping(ctx, call, "UpdateGroupMappingItems", "Update items of group mapping", "updateItems", federationID,
 		func(c *change, f *Federation, m GroupMapping) (*GroupMapping, error) {
 			m.Items = slices.Clone(m.Items)
@@ -196,11 +198,13 @@ func (s *Service) UpdateGroupMappingItems(ctx context.Context, call *Call, feder
 				if last[d.Item] != i || present != d.Remove {
 					continue
 				}
+
 				c.op.MappingDeltas = append(c.op.MappingDeltas, d)
 				if d.Remove {
 					m.Items = slices.Delete(m.Items, n, n+1)
 					continue
 				}
+
 				// The group may be deleted concurrently. That is harmless, because items of deleted
 				// groups are ignored.
 				var g Group
@@ -209,6 +213,7 @@ func (s *Service) UpdateGroupMappingItems(ctx context.Context, call *Call, feder
 				}
 				m.Items = slices.Insert(m.Items, n, d.Item)
 			}
+
 			if len(m.Items) > maxMappingItems || len(encode(m)) > maxMappingBytes {
 				return nil, limitExceeded(apierr.LimitName("group_mapping_items"), maxMappingItems,
 					fmt.Sprintf("a group mapping can have %d items, with %d KiB together", maxMappingItems, maxMappingBytes>>10),
@@ -243,6 +248,7 @@ func (s *Service) changeGroupMapping(ctx context.Context, call *Call, kind, desc
 		if err != nil || old == nil {
 			return orElse(err, noGroupMapping(f.ID))
 		}
+
 		next, err := edit(c, f, *old)
 		if err != nil {
 			return err
@@ -261,6 +267,7 @@ func (s *Service) changeGroupMapping(ctx context.Context, call *Call, kind, desc
 		if err := c.authorizeMemberChange(f, added, removed); err != nil {
 			return err
 		}
+
 		c.op.Resource = f.resource()
 		return c.removeMappedMembersLater(job, stopped)
 	})
@@ -287,12 +294,14 @@ func (c *change) authorizeMemberChange(f *Federation, added, removed []GroupMapp
 	for _, item := range added {
 		adds[item.GroupID] = true
 	}
+
 	// Check the organization first. If the caller has the permission there, the groups need no separate
 	// checks or commit requirements.
 	coversAll, err := c.callerHas(permission, Resource{OrganizationKind, f.OrganizationID})
 	if err != nil {
 		return err
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(adds)) {
 		g := Group{ID: id}
 		if !coversAll {

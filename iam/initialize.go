@@ -145,6 +145,7 @@ func (c *change) addOrganization(r *InitializeRequest, bits int) (*Initialized, 
 		AccountID:      credential.NewID(iamIDPrefix),
 		KeyID:          credential.NewID(keyPrefix),
 	}
+
 	o := &Organization{ID: ids.OrganizationID, CreatedAt: now, About: About{Name: r.OrganizationName}}
 	cloud := &Cloud{ID: ids.CloudID, OrganizationID: o.ID, CreatedAt: now, About: About{Name: r.CloudName}}
 	folder := &Folder{ID: ids.FolderID, CloudID: cloud.ID, CreatedAt: now, About: About{Name: r.FolderName}}
@@ -157,6 +158,7 @@ func (c *change) addOrganization(r *InitializeRequest, bits int) (*Initialized, 
 	c.put(folderKey(folder.ID), folder)
 	c.putAccount(a)
 	c.put(keyKey(k.ID), k)
+
 	c.add(cloud.resource().parentTuple(o.resource()))
 	c.add(folder.resource().parentTuple(cloud.resource()))
 	c.add(a.resource().parentTuple(folder.resource()))

@@ -73,15 +73,18 @@ func (s *Service) keyring(v *authz.ReservedView) (*keyring, error) {
 	case !ok:
 		return nil, notInitialized()
 	}
+
 	// Stored records are immutable, so the cached keyring is current if its record has the same address.
 	cached := s.ring.Load()
 	if cached != nil && unsafe.SliceData(cached.record) == unsafe.SliceData(record) && len(cached.record) == len(record) {
 		return cached, nil
 	}
+
 	var r keyringRecord
 	if _, err := load(v, signingKey, &r); err != nil {
 		return nil, err
 	}
+
 	k := &keyring{record: record, keys: map[string]ed25519.PublicKey{}}
 	for _, key := range r.Keys {
 		k.keys[key.ID] = key.Public
@@ -92,6 +95,7 @@ func (s *Service) keyring(v *authz.ReservedView) (*keyring, error) {
 	if k.current == nil && k.openErr == nil {
 		return nil, internalError("open the signing key", fmt.Errorf("no key %q", r.Current))
 	}
+
 	s.ring.Store(k)
 	return k, nil
 }

@@ -115,9 +115,11 @@ func (s *Service) retireKeys(ctx context.Context) error {
 	if found, err := c.load(signingKey, &r); err != nil || !found {
 		return err
 	}
+
 	kept := slices.DeleteFunc(slices.Clone(r.Keys), func(k sealedKey) bool {
 		return k.ID != r.Current && k.RetiredAt+int64(retiredTTL) <= v.Watermark()
 	})
+
 	// If a key was retired while the clocks were ahead, its RetiredAt is now in the future. Correct it, so
 	// that the key is not kept too long.
 	isCorrected := false
@@ -127,11 +129,13 @@ func (s *Service) retireKeys(ctx context.Context) error {
 			isCorrected = true
 		}
 	}
+
 	if len(kept) < len(r.Keys) {
 		c.setEvent(&Event{Kind: deleteSigningKeysEvent})
 	} else if !isCorrected {
 		return nil
 	}
+
 	r.Keys = kept
 	c.put(signingKey, &r)
 	if _, err = c.commit(maintenanceCaller); isConflict(err) {
@@ -198,6 +202,7 @@ func (c *change) reseal(old *credential.MasterKey) (done bool, err error) {
 			"the IAM secrets are encrypted with master key "+string(fingerprint)+", but the old key of this node is "+old.Fingerprint(),
 			"use the previous master key of the nodes")
 	}
+
 	var r keyringRecord
 	if _, err := c.load(signingKey, &r); err != nil {
 		return false, err
@@ -212,6 +217,7 @@ func (c *change) reseal(old *credential.MasterKey) (done bool, err error) {
 	if err := c.resealDataKey(old, next); err != nil {
 		return false, err
 	}
+
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: masterKey, Value: fingerprint})
 	c.put(signingKey, &r)
 	c.putBytes(masterKey, []byte(next.Fingerprint()))

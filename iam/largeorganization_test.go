@@ -60,6 +60,7 @@ func TestLargeOrganization_CallsEndWithTheirRequest(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	robot := w.newAccount("robot", w.folder())
 	group := w.newGroup("all")
+
 	w.storeMany(n, func(c *change, id string) {
 		for kind, parent := range map[string]Resource{
 			CloudKind: w.organization(), GroupKind: w.organization(), FederationKind: w.organization(), FolderKind: w.cloud(),
@@ -71,12 +72,14 @@ func TestLargeOrganization_CallsEndWithTheirRequest(t *testing.T) {
 				c.put(namedRecord(r), Account{ID: id, FolderID: w.FolderID, About: About{Name: id}})
 			}
 		}
+
 		user := Subject{FederatedUser, id}
 		c.add(userTuple(w.organization(), user))
 		c.add(userTuple(w.Federation.resource(), user))
 		c.add(tuple.Tuple{Object: group.members(), Relation: memberRelation, Subject: user.tuple()})
 		c.add(bindingTuple(Resource{FolderKind, id}, "viewer", robot))
 	})
+
 	s, owner, page := w.Service, w.owner, Page{}
 	for name, call := range map[string]func(context.Context) error{
 		"Clouds":   func(ctx context.Context) error { return errorOfList(s.Clouds(ctx, owner, "", "", page)) },
@@ -125,6 +128,7 @@ func TestLargeOrganization_CallsEndWithTheirRequest(t *testing.T) {
 			t.Errorf("%s: got %v after %d pauses, want success after at least %d", name, err, polls, minPolls)
 			continue
 		}
+
 		half := cancelAfter(t, polls/2)
 		w.rejects("CANCELED", call(half))
 		if late := -half.left.Load(); late > 3 {

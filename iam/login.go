@@ -164,6 +164,7 @@ type Session struct {
 // federationID is empty.
 func (s *Service) login(ctx context.Context, call *Call, federationID, idToken string) (session *Session, err error) {
 	defer func() { s.reportUse(TokenCreated, idTokenCredential, "", "", err) }()
+
 	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 		if err != nil {
@@ -176,6 +177,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if !p.isSet() {
 			return nil, unknownAudience(federationID)
 		}
+
 		// Only sign-ins to the web console have a code verifier. Their ID token must have been issued to the
 		// console's OAuth client.
 		if call.codeVerifier != "" {
@@ -185,6 +187,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if err != nil {
 			return nil, err
 		}
+
 		c := s.systemChange(ctx, v)
 		c.write.IsMaintenance = false
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(federationID)})
@@ -193,6 +196,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if err != nil {
 			return nil, asSignedTokenError(err)
 		}
+
 		token, err := c.commitSignIn(l.subject(), call.Address)
 		if isConflict(err) {
 			continue
@@ -200,6 +204,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if err != nil {
 			return nil, err
 		}
+
 		// Read a view that includes the new login and, if it was just created, the user.
 		if v, err = s.view(ctx, authz.Consistency{Mode: authz.AtLeast, Token: token}); err != nil {
 			return nil, err
@@ -264,6 +269,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	if err := c.useIDToken(p.Issuer, claims); err != nil {
 		return nil, "", err
 	}
+
 	mapping, err := c.groupMapping(federationID)
 	if err != nil {
 		return nil, "", err
@@ -271,6 +277,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	if err := c.completeClaims(call.AccessToken, federationID, p, mapping, claims); err != nil {
 		return nil, "", err
 	}
+
 	u, err := c.userOf(federationID, p, claims)
 	if err != nil {
 		return nil, "", err
@@ -296,6 +303,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 		TimeResets:     c.view.TimeResets(),
 		LastRevocation: u.lastRevocation(),
 	}
+
 	var token string
 	if call.codeVerifier == "" {
 		token = credential.NewRefreshToken(l.ID)
@@ -316,6 +324,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 		c.dropLogin(all[0])
 		all = all[1:]
 	}
+
 	c.write.Require = append(c.write.Require, c.relationUnmodified(loginsOf(u.ID), holdsRelation))
 	c.put(loginKey(l.ID), l)
 	c.add(l.listEntry())
@@ -355,6 +364,7 @@ func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (
 	if err != nil {
 		return nil, err
 	}
+
 	if federationID == "" {
 		u := User{Type: UserAccount}
 		id, found := c.view.Record(nameKey(u.loginScope(), userKind, name))
@@ -363,6 +373,7 @@ func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (
 		}
 		return c.usableUser(string(id))
 	}
+
 	f, err := c.federationRecord(federationID)
 	if err != nil {
 		return nil, err
@@ -376,6 +387,7 @@ func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (
 	case !f.CreateUsers:
 		return nil, unknownUser(name)
 	}
+
 	if _, err := c.requireActive(Resource{OrganizationKind, f.OrganizationID}); err != nil {
 		return nil, err
 	}
@@ -442,10 +454,12 @@ func (c *Principal) requireLogin(v *authz.ReservedView, id string) error {
 	if err != nil || end <= v.Time {
 		return orElse(err, loginEnded())
 	}
+
 	if c.validUntil == 0 || end < c.validUntil {
 		c.validUntil = end
 	}
 	c.ExpiresAt = min(c.ExpiresAt, end/1e9)
+
 	// requireUsable has already added the user's record to c.dependsOn.
 	u, err := userAt(v, l.UserID)
 	if err != nil {
@@ -453,6 +467,7 @@ func (c *Principal) requireLogin(v *authz.ReservedView, id string) error {
 	}
 	l.applyRevocations(u)
 	c.revokedIn = l.RevokedIn
+
 	// If a service account's token has a login, the login belongs to a user who is impersonating the account.
 	// Reject the token if that login was revoked in the account's organization.
 	if c.Subject.Type == ServiceAccount {
@@ -460,6 +475,7 @@ func (c *Principal) requireLogin(v *authz.ReservedView, id string) error {
 			return orElse(err, loginEnded())
 		}
 	}
+
 	c.dependsOn = append(c.dependsOn,
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: loginKey(id)},
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(l.FederationID)})

@@ -81,6 +81,7 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 				return err
 			}
 		}
+
 		for _, l := range selected {
 			l.applyRevocations(&u)
 		}

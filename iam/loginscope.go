@@ -51,6 +51,7 @@ func (c *change) loginScope(permission string, u *User) (loginScope, error) {
 		}
 		return loginScope{everywhere: true, organizations: all}, err
 	}
+
 	var scope loginScope
 	for _, id := range u.Organizations {
 		if ok, err := c.callerHas(permission, Resource{OrganizationKind, id}); err != nil {

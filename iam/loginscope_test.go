@@ -145,6 +145,7 @@ func TestRevokeLogins_InOneOrganization(t *testing.T) {
 	w.hire(w.b, "")
 	ann := w.hire(w.a, "")
 	robot := w.done(w.CreateAccount(ctx, w.a.owner, w.a.FolderID, About{Name: "robot"}, 0)).Resource
+
 	for how, end := range map[string]func(){
 		"revoked": func() { w.done(w.RevokeLogins(ctx, w.a.owner, LoginFilter{UserID: ann.ID})) },
 		"removed": func() { w.done(w.RemoveUser(ctx, w.a.owner, w.a.OrganizationID, ann.ID)); w.hire(w.a, "") },
@@ -155,21 +156,25 @@ func TestRevokeLogins_InOneOrganization(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		spare := w.done(w.CreateFolder(ctx, w.a.owner, w.a.CloudID, About{Name: how})).Resource
 		w.done(w.UpdateBindings(ctx, w.a.owner, spare, []BindingDelta{{Binding: Binding{RoleID: "admin", Subject: ann}}}))
 		deletion := harness.Must(w.DeleteFolder(ctx, call, spare.ID, 0))
+
 		end()
 		for _, token := range []string{session.Token, harness.Must(w.refresh(session.RefreshToken)).Token} {
 			if w.works(token, w.a) || !w.works(token, w.b) {
 				t.Errorf("%s: the login must work only in the other company", how)
 			}
 		}
+
 		_, err = w.whoIs(impersonated)
 		w.rejects("IAM_TOKEN_REVOKED/login", err)
 		_, err = w.Operation(ctx, call, deletion.ID)
 		w.rejects("IAM_TOKEN_REVOKED/login", err)
 		_, err = w.CancelOperation(ctx, call, deletion.ID)
 		w.rejects("IAM_TOKEN_REVOKED/login", err)
+
 		if logins, _, err := w.Logins(ctx, w.a.owner, ann.ID, Page{}); err != nil || len(logins) != 0 {
 			t.Error(how, logins, err)
 		}
@@ -207,6 +212,7 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 		if aIsFirst {
 			slices.Reverse(companies)
 		}
+
 		ann := w.hire(companies[0], "")
 		early := w.signIn("ann")
 		w.hire(companies[1], "")
@@ -214,6 +220,7 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 		if err != nil || len(logins) > 0 {
 			t.Errorf("a is first: %v; it sees the earlier logins %v, %v", aIsFirst, logins, err)
 		}
+
 		auditor := w.as(w.newAccount("auditor", w.folder()))
 		w.give("admin", harness.Must(w.whoIs(auditor.Token)), w.organization())
 		memory := func() int64 { return w.tenant.OrganizationSize(w.a.OrganizationID) }
@@ -231,9 +238,11 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 		if _, err := w.RevokeToken(ctx, &Call{}, early.Token); err != nil {
 			t.Fatal(err)
 		}
+
 		if got := memory(); got != memoryBefore {
 			t.Errorf("the memory of the organization is %d, want %d", got, memoryBefore)
 		}
+
 		var hidden []*Operation
 		for _, by := range []*Call{call, w.owner} {
 			hidden = append(hidden, w.done(w.RevokeLogins(ctx, by, LoginFilter{ID: loginOf(w.signIn("ann").RefreshToken)})))
@@ -241,6 +250,7 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 		if diff := cmp.Diff(before, w.seenByA(ann)); diff != "" {
 			t.Errorf("a is first: %v; %s", aIsFirst, diff)
 		}
+
 		for _, op := range hidden {
 			_, err := w.Operation(ctx, w.a.owner, op.ID)
 			w.rejects("RESOURCE_NOT_FOUND/operation", err)
@@ -248,6 +258,7 @@ func TestSharedUser_IsSeenOnlyInEachOrganization(t *testing.T) {
 		if got := len(w.events(auditor, Resource{})); got != firstBefore {
 			t.Errorf("an admin of the first organization sees %d events, want %d", got, firstBefore)
 		}
+
 		isSignIn := func(e *RecordedEvent) bool {
 			return e.Kind == loginEvent && slices.Contains(e.Logins, loginOf(session.RefreshToken))
 		}

@@ -43,13 +43,16 @@ func (s *Service) RunMaintenance(ctx context.Context) {
 	var workers sync.WaitGroup
 	workers.Go(func() { s.tenant.Follow(ctx) })
 	defer workers.Wait()
+
 	tick := time.NewTicker(maintenancePeriod)
 	defer tick.Stop()
+
 	lastUsesWritten := time.Now()
 	var operationsCleaned time.Time
 	// An error that repeats is logged only once a minute.
 	var lastError string
 	var lastLogged time.Time
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -57,10 +60,12 @@ func (s *Service) RunMaintenance(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
+
 		if time.Since(lastUsesWritten) >= lastUsePeriod {
 			lastUsesWritten = time.Now()
 			s.writeLastUses(ctx)
 		}
+
 		var err error
 		if s.lacksSigningKey(ctx) {
 			// Complete any restore that happened while the nodes were running. Nobody can sign in until the
@@ -73,6 +78,7 @@ func (s *Service) RunMaintenance(ctx context.Context) {
 				err = errors.Join(err, s.deleteOldOperations(ctx))
 			}
 		}
+
 		if err == nil || ctx.Err() != nil {
 			continue
 		}
@@ -129,6 +135,7 @@ func (s *Service) deleteExpired(ctx context.Context) (more bool, err error) {
 	if _, err := c.load(maintenanceKey, &progress); err != nil {
 		return false, err
 	}
+
 	upTo := lastExpiredHour(v.Watermark())
 	// If the cluster's time has been set back, buckets that were already emptied can fill again, so rewind
 	// the progress.
@@ -136,6 +143,7 @@ func (s *Service) deleteExpired(ctx context.Context) (more bool, err error) {
 	if isAhead {
 		progress.Hour = upTo
 	}
+
 	begin := progress.Hour
 	w := newCascade(c)
 	for progress.Hour < min(upTo, begin+maxHours) && !w.isFull() {
@@ -148,11 +156,13 @@ func (s *Service) deleteExpired(ctx context.Context) (more bool, err error) {
 		}
 		progress.Hour++
 	}
+
 	// If nothing has expired, store the progress only once a day, so that an idle cluster
 	// rarely writes.
 	if len(c.write.Updates) == 0 && progress.Hour < begin+24 && !isAhead {
 		return false, nil
 	}
+
 	c.put(maintenanceKey, progress)
 	_, err = c.commit(maintenanceCaller)
 	if isConflict(err) {
@@ -208,6 +218,7 @@ func (w *cascade) deleteExpired(key string) (done bool, err error) {
 		if !w.removeTuples(tuple.Filter{Type: operationType, ID: op.ID}, "") {
 			return false, nil
 		}
+
 	case strings.HasPrefix(key, loginRecords):
 		var l Login
 		found, err := c.load(key, &l)
@@ -216,9 +227,11 @@ func (w *cascade) deleteExpired(key string) (done bool, err error) {
 		}
 		c.drop(lastUseKey(l.ID))
 		c.remove(l.listEntry())
+
 	case strings.HasPrefix(key, usedIDTokenRecords):
 		// Fail the commit if a concurrent sign-in adds a token to the record.
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})
+
 	case strings.HasPrefix(key, recheckPrefix):
 		var remaining lateReferences
 		found, err := c.load(key, &remaining)
@@ -229,6 +242,7 @@ func (w *cascade) deleteExpired(key string) (done bool, err error) {
 			return false, nil
 		}
 	}
+
 	c.drop(key)
 	return true, nil
 }

@@ -110,6 +110,7 @@ func TestDeleteFolder_RacesWithCreations(t *testing.T) {
 	s := newTestIAM(t)
 	f := s.newFolder("f")
 	a := s.newAccount("a", f)
+
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	made := map[string]bool{} // record keys of the created resources
@@ -120,6 +121,7 @@ func TestDeleteFolder_RacesWithCreations(t *testing.T) {
 			made[key] = true
 		}
 	}
+
 	for g := range 4 {
 		call := *s.owner
 		wg.Go(func() {
@@ -138,6 +140,7 @@ func TestDeleteFolder_RacesWithCreations(t *testing.T) {
 			}
 		})
 	}
+
 	wg.Go(func() {
 		call := *s.owner
 		// Retry while the deletion conflicts with the creations. They end, so this loop does too.
@@ -150,10 +153,12 @@ func TestDeleteFolder_RacesWithCreations(t *testing.T) {
 		}
 	})
 	wg.Wait()
+
 	s.pass(0)
 	if !made["deleted"] {
 		t.Fatal("not deleted")
 	}
+
 	delete(made, "deleted")
 	for key := range made {
 		if _, ok := s.now().Record(key); ok {

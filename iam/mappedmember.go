@@ -95,6 +95,7 @@ func (c *change) setMappedGroups(u *User, m *GroupMapping, p *Provider, claims *
 	if m == nil {
 		return nil
 	}
+
 	external := map[string]bool{}
 	if len(m.activeItems()) > 0 {
 		var err error
@@ -200,10 +201,12 @@ func (w *cascade) removeMappedMembers(d *deletion) (gone bool, err error) {
 	if err != nil {
 		return false, err
 	}
+
 	active := map[marker]bool{}
 	for _, item := range mapping.activeItems() {
 		active[item.marker()] = true
 	}
+
 	done := map[string]bool{}
 	for _, m := range d.Markers {
 		if active[m] {
@@ -217,6 +220,7 @@ func (w *cascade) removeMappedMembers(d *deletion) (gone bool, err error) {
 			if w.isFull() || len(c.write.Require) >= maxRequirements {
 				return false, nil
 			}
+
 			done[userID] = true
 			have := markersAt(c.view, userID)
 			c.setMarkers(userID, have, slices.DeleteFunc(slices.Clone(have), func(m marker) bool { return !active[m] }))

@@ -39,6 +39,7 @@ func (c *change) move(r, to Resource) error {
 	if err != nil {
 		return err
 	}
+
 	if !slices.Contains(kind.Parents, FolderKind) {
 		return invalid("resource.kind", r.Kind, fmt.Sprintf("a %s cannot be in a folder", r.Kind), "it can only be in a "+strings.Join(kind.Parents, " or a "))
 	}
@@ -46,6 +47,7 @@ func (c *change) move(r, to Resource) error {
 	if from < 0 {
 		return invalid("resource", r.String(), "the resource is not in a folder", "register a new resource in the folder instead")
 	}
+
 	if err := c.authorizeMove(r, path[from:], to); err != nil {
 		return err
 	}
@@ -56,17 +58,20 @@ func (c *change) move(r, to Resource) error {
 	if destination[len(destination)-1] != path[len(path)-1] {
 		return invalid("folder_id", to.ID, "the folder belongs to another organization", "use a folder of the resource's organization")
 	}
+
 	// Reject a resource that is being unregistered. If it has many bindings, it keeps its parent until a job
 	// has removed them.
 	job := deletion{Resource: r}
 	if isUnregistered, err := c.load(job.key(), &job); err != nil || isUnregistered {
 		return orElse(err, beingDeleted(r))
 	}
+
 	c.op.Resource = r
 	c.op.Parent = to
 	if path[1] == to {
 		return nil
 	}
+
 	if err := c.requireNoAccounts(r); err != nil {
 		return err
 	}
@@ -85,6 +90,7 @@ func (c *change) authorizeMove(r Resource, from []Resource, to Resource) error {
 		defer c.withCaller(c.caller)
 		c.withCaller(c.user)
 	}
+
 	for _, folder := range []Resource{from[0], to} {
 		if err := c.require(manageFolderAccess, folder); err != nil {
 			return err
@@ -93,6 +99,7 @@ func (c *change) authorizeMove(r Resource, from []Resource, to Resource) error {
 	if !c.s.config.Strict {
 		return nil
 	}
+
 	// After the move, r inherits new roles, which amounts to granting them on r. The caller must therefore
 	// hold every permission that those roles grant in r's service.
 	destination, err := pathOf(c.view, to)
@@ -105,6 +112,7 @@ func (c *change) authorizeMove(r Resource, from []Resource, to Resource) error {
 			roles[b.RoleID] = true
 		}
 	}
+
 	permissions, err := c.permissionsInService(roles, serviceOf(r.Kind))
 	if err != nil {
 		return err

@@ -200,10 +200,12 @@ func (n *nameSearch) searchUsers(ctx context.Context, organization Resource, kin
 	if kind == string(UserAccount) {
 		return nil
 	}
+
 	federations, err := children(ctx, n.view, organization, FederationKind)
 	if err != nil {
 		return err
 	}
+
 	// Users may choose their own names, which can contain slashes. Such a name must be given with its full
 	// path, so that it cannot be mistaken for another user's path.
 	parts := strings.SplitN(n.name, "/", 3)
@@ -255,11 +257,13 @@ func (n *nameSearch) addIfVisible(ctx context.Context, organization Resource, pa
 	if slices.ContainsFunc(n.matches, func(m []NamedResource) bool { return m[0].Resource == r }) {
 		return nil
 	}
+
 	// Users and roles have no bindings, so check the permissions on their federation or organization instead.
 	governed := r
 	if !HasNames(r.Kind) || r.Kind == RoleKind {
 		governed = path[1].Resource
 	}
+
 	isVisible, err := n.hasPermissionsWithin(ctx, governed)
 	if err == nil && !isVisible {
 		isVisible, err = n.isShownByGrants(ctx, organization, r)
@@ -301,6 +305,7 @@ func (n *nameSearch) hasPermissionsWithin(ctx context.Context, r Resource) (bool
 func (n *nameSearch) isShownByGrants(ctx context.Context, organization, r Resource) (bool, error) {
 	isInBindings := !slices.Contains([]string{OrganizationKind, CloudKind, FolderKind, FederationKind, WorkloadFederationKind}, r.Kind)
 	refersToResource := func(b Binding) bool { return b.RoleID == r.ID || b.Subject.ID == r.ID }
+
 	for _, g := range n.grants[organization.ID] {
 		path, err := pathOf(n.view, g.Resource)
 		if err != nil {
@@ -309,6 +314,7 @@ func (n *nameSearch) isShownByGrants(ctx context.Context, organization, r Resour
 		if slices.Contains(path, r) || refersToResource(g.Binding) {
 			return true, nil
 		}
+
 		permissions, err := n.s.permissionsFrom(ctx, n.view, n.caller, g)
 		if err != nil {
 			return false, err
@@ -316,6 +322,7 @@ func (n *nameSearch) isShownByGrants(ctx context.Context, organization, r Resour
 		if isInBindings && hasAction(permissions, "updateAccessBindings") {
 			return true, nil
 		}
+
 		list, err := n.s.permissionOn(n.view, g.Resource, "listAccessBindings")
 		if err != nil {
 			return false, err

@@ -10,11 +10,13 @@ func TestResolveName_IsNotCapturedByAnotherOrganization(t *testing.T) {
 		_, err := s.UpdateOrganization(ctx, call, OrganizationUpdate{ID: id, About: About{Name: name}, Fields: []string{FieldName}})
 		return err
 	}
+
 	if err := rename(s.owner, s.OrganizationID, "home"); err != nil {
 		t.Fatal(err)
 	}
 	ann := s.newUser("ann")
 	s.give("admin", ann, s.organization())
+
 	made := s.done(s.CreateOrganization(ctx, s.owner, InitializeRequest{
 		OrganizationName: "evil", CloudName: "home", FolderName: "shop", AccountName: "ci", PublicPEM: otherKeys().public,
 	})).Initialized
@@ -27,6 +29,7 @@ func TestResolveName_IsNotCapturedByAnotherOrganization(t *testing.T) {
 		_, err := s.ResolveName(ctx, s.as(ann), ServiceAccountKind, name)
 		s.rejects("INVALID_FIELD", err)
 	}
+
 	for _, c := range []struct{ kind, name, want string }{
 		{OrganizationKind, "home", s.OrganizationID},
 		{ServiceAccountKind, "evil/home/shop/ci", made.AccountID},

@@ -93,6 +93,7 @@ func ownedKeys[K any](ctx context.Context, s *Service, call *Call, accountID, ki
 	if err != nil {
 		return nil, "", err
 	}
+
 	if accountID, err = l.caller.accountOrSelf(accountID); err != nil {
 		return nil, "", err
 	}
@@ -102,10 +103,12 @@ func ownedKeys[K any](ctx context.Context, s *Service, call *Call, accountID, ki
 			return nil, "", err
 		}
 	}
+
 	ids, err := children(ctx, l.view, parent, kind)
 	if err != nil {
 		return nil, "", err
 	}
+
 	from, to, next := l.pageBounds(len(ids))
 	var out []*K
 	for _, id := range ids[from:to] {

@@ -115,9 +115,11 @@ func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *c
 	if isFromFuture(v, claims.IssuedAt*1e9) {
 		return nil, newError(apierr.IAMTokenExpired, "The token was issued while the clocks were ahead", "get a new one")
 	}
+
 	if c := s.callers.find(v, key); c != nil {
 		return c, nil
 	}
+
 	c := &Principal{
 		Subject:      Subject{SubjectType(claims.SubjectType), claims.SubjectID},
 		Impersonator: Subject{SubjectType(claims.ImpersonatorType), claims.ImpersonatorID},
@@ -126,6 +128,7 @@ func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *c
 		ExpiresAt:    claims.ExpiresAt,
 		SessionName:  session,
 	}
+
 	if err := c.requireNotRevoked(v); err != nil {
 		return nil, err
 	}
@@ -137,6 +140,7 @@ func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *c
 	if err := c.requireCredential(v, claims); err != nil {
 		return nil, err
 	}
+
 	if c.Subject.Type != UserAccount {
 		path, err := homeOf(v, c.Subject, "")
 		if err != nil {
@@ -249,6 +253,7 @@ func (c *Principal) requireUsable(v *authz.ReservedView, who Subject) error {
 	if who == (Subject{}) {
 		return nil
 	}
+
 	key := accountKey(who.ID)
 	if who.Type != ServiceAccount {
 		key = userKey(who.ID)
@@ -257,6 +262,7 @@ func (c *Principal) requireUsable(v *authz.ReservedView, who Subject) error {
 	if err != nil {
 		return err
 	}
+
 	if federation != "" {
 		f, err := federationAt(v, federation)
 		if err != nil {
@@ -269,6 +275,7 @@ func (c *Principal) requireUsable(v *authz.ReservedView, who Subject) error {
 	if !found {
 		return detailedError(apierr.AccountNotActive, apierr.Case("account_deleted"), who.String()+" does not exist", "check the ID, or use another account")
 	}
+
 	expiresAt, err := requireEnabled(v, who)
 	if err != nil {
 		return err
@@ -276,6 +283,7 @@ func (c *Principal) requireUsable(v *authz.ReservedView, who Subject) error {
 	if expiresAt != 0 && (c.validUntil == 0 || expiresAt < c.validUntil) {
 		c.validUntil = expiresAt
 	}
+
 	c.dependsOn = append(c.dependsOn,
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: key},
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: disabledKey(who.ID)})

@@ -130,6 +130,7 @@ func (p *Provider) check() error {
 	if !isValidIssuer(p.Issuer) {
 		return invalid("provider.issuer", p.Issuer, "invalid issuer", "use the HTTPS address of the issuer, exactly as in the claim iss of its ID tokens")
 	}
+
 	if len(p.ClientIDs) == 0 || len(p.ClientIDs) > maxClientIDs {
 		return invalid("provider.client_ids", "", fmt.Sprintf("there are %d client IDs", len(p.ClientIDs)), fmt.Sprintf("use 1 to %d", maxClientIDs))
 	}
@@ -138,12 +139,14 @@ func (p *Provider) check() error {
 			return invalid("provider.client_ids", id, "invalid client ID", fmt.Sprintf("use 1 to %d bytes of printable text", maxClientID))
 		}
 	}
+
 	if !isText(p.ConsoleClientID, maxClientID) {
 		return invalid("provider.console_client_id", p.ConsoleClientID, "invalid client ID", fmt.Sprintf("use up to %d bytes of printable text", maxClientID))
 	}
 	if p.ConsoleSecret != nil && !isText(*p.ConsoleSecret, maxClientSecret) {
 		return invalid("console_client_secret", "", "invalid client secret", fmt.Sprintf("use up to %d bytes of printable text", maxClientSecret))
 	}
+
 	if age := p.maxLoginAge(); age < shortestLoginAge || age > longestLoginAge {
 		return invalid("provider.max_login_age", age.String(), "the maximum age of a login is out of range", "use 10 minutes to 31 days (744h)")
 	}
@@ -244,6 +247,7 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 			return nil, invalid("provider.issuer", p.Issuer, err.Error(), "use HTTPS, or allow the host with --iam-private-issuers on every node")
 		}
 	}
+
 	return s.change(ctx, call, "SetIdentityProvider", "Change how users sign in", func(c *change) error {
 		if federationID == "" {
 			if err := c.requireOperator(); err != nil {
@@ -263,6 +267,7 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 			c.put(userProviderKey, p.replacing(old))
 			return c.requireNoImpersonation("user accounts")
 		}
+
 		f, err := c.federation(federationID, "organization-manager.federations.update")
 		if err != nil {
 			return err
@@ -273,6 +278,7 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 		if err := f.Provider.requireGeneration(p.IfGeneration); err != nil {
 			return err
 		}
+
 		if err := c.setConsoleSecret(f.ID, &p, &f.Provider); err != nil {
 			return err
 		}

@@ -29,6 +29,7 @@ func TestFacts_Quotas(t *testing.T) {
 	s := newTestIAM(t)
 	ctx := t.Context()
 	robot := s.newAccount("robot", s.folder())
+
 	names := 0
 	name := func() About { names++; return About{Name: fmt.Sprint("n", names)} }
 	federation := func() (*Operation, error) {
@@ -36,6 +37,7 @@ func TestFacts_Quotas(t *testing.T) {
 			KeySetURL: "https://example.com/keys", Audiences: []string{"a"}})
 	}
 	trust := s.done(federation()).Resource
+
 	for _, row := range []struct {
 		id     string
 		on     Resource
@@ -82,6 +84,7 @@ func TestFacts_Quotas(t *testing.T) {
 			at := s.usage(row.on, row.id)
 			s.limit(row.on, row.id, at+1)
 			last := s.done(row.make()).Resource
+
 			rejected := func(limit int64) {
 				t.Helper()
 				_, err := row.make()
@@ -92,16 +95,19 @@ func TestFacts_Quotas(t *testing.T) {
 				}
 			}
 			rejected(at + 1)
+
 			// A limit below the current usage deletes nothing.
 			s.limit(row.on, row.id, 0)
 			rejected(0)
 			if got := s.usage(row.on, row.id); got != at+1 {
 				t.Errorf("usage %d, want %d", got, at+1)
 			}
+
 			s.limit(row.on, row.id, at+1)
 			s.done(row.remove(last))
 			last = s.done(row.make()).Resource
 			rejected(at + 1)
+
 			s.done(s.SetQuotaLimit(ctx, s.owner, row.on, row.id, nil))
 			s.done(row.remove(s.done(row.make()).Resource))
 			s.done(row.remove(last))

@@ -55,6 +55,7 @@ func (c *change) register(r, parent Resource, accounts RunsAs) error {
 	if err != nil {
 		return err
 	}
+
 	if !slices.Contains(kind.Parents, parent.Kind) {
 		return invalid("parent.kind", parent.Kind, fmt.Sprintf("a %s cannot be in a %s", r.Kind, parent.Kind),
 			"use a parent of kind "+strings.Join(kind.Parents, ", "))
@@ -66,16 +67,19 @@ func (c *change) register(r, parent Resource, accounts RunsAs) error {
 	if len(path) == maxLevels {
 		return invalid("parent", parent.String(), "the resource tree can have at most 16 levels", "use a parent on a higher level")
 	}
+
 	if _, registered := parentOf(c.view, r); registered {
 		return alreadyExists("resource", r.String(), fmt.Sprintf("%s is already registered", r))
 	}
 	c.write.Require = append(c.write.Require, c.relationUnmodified(r.object(), parentRelation))
+
 	// An earlier resource may have had the same ID. Remove any tuples that it left behind, so that the new
 	// resource does not inherit them.
 	w := newCascade(c)
 	if !w.removeTuples(tuple.Filter{Type: resourceType, ID: r.String()}, "") {
 		return newError(apierr.ResourceBeingDeleted, fmt.Sprintf("an earlier %s is still being deleted", r), "try again later")
 	}
+
 	c.place(r, parent)
 	c.write.Counts = append(c.write.Counts, authz.Count{Record: registrationsKey(r.Kind), Add: 1})
 	return c.setAccounts(kind, r, path, RunsAs{}, accounts)

@@ -101,10 +101,12 @@ func (s *Service) AddRegistrar(ctx context.Context, call *Call, r Registrar) (*O
 			return nil, invalid("service", r.Service, "this service has no resource kinds",
 				`use the part of a kind before the dot; "pemba iam catalog kinds" lists all kinds`)
 		}
+
 		var a Account
 		if found, err := c.load(accountKey(r.AccountID), &a); err != nil || !found {
 			return nil, orNotFound(err, Resource{ServiceAccountKind, r.AccountID})
 		}
+
 		if slices.Contains(ids, r.AccountID) {
 			return ids, nil
 		}

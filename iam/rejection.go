@@ -20,11 +20,13 @@ func (s *Service) DescribeRejection(ctx context.Context, call *Call, err error) 
 	if code := rejected.Code(); code != apierr.CodePermissionDenied && code != apierr.CodeUnauthenticated {
 		return
 	}
+
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Any})
 	if err != nil {
 		// The caller and the resource cannot be looked up, so the rejection is recorded without them.
 		return
 	}
+
 	// Leave out the request ID, so that the audit trail can merge identical rejections.
 	e := &Event{Kind: call.kind, Method: call.Method, UserAgent: shortText(call.UserAgent, maxUserAgent)}
 	if t := s.claimsOf(v, call.Token); t != nil {
@@ -36,6 +38,7 @@ func (s *Service) DescribeRejection(ctx context.Context, call *Call, err error) 
 	if err := e.locateRejection(v, call, rejected); err != nil {
 		s.config.Log.Warn("recorded a rejected call without its resource", "error", err)
 	}
+
 	c := audit.Call{Tenant: Tenant, Event: encodeEvent(e)}
 	if e.Subject != (Subject{}) {
 		c.Caller = e.Subject.String()

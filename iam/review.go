@@ -72,6 +72,7 @@ func (s *Service) Review(ctx context.Context, call *Call, q ReviewQuery) ([]Find
 	if q.MaxKeyAge < 0 || q.MaxKeyIdle < 0 {
 		return nil, "", invalid("max_key_age", "", "max_key_age and max_key_idle_duration must not be negative", "omit them, or use positive durations")
 	}
+
 	l, err := s.list(ctx, call, q.Page, fmt.Sprint("review ", q.OrganizationID, " ", q.MaxKeyAge, " ", q.MaxKeyIdle))
 	if err != nil {
 		return nil, "", err
@@ -82,11 +83,13 @@ func (s *Service) Review(ctx context.Context, call *Call, q ReviewQuery) ([]Find
 			return nil, "", err
 		}
 	}
+
 	accounts, err := descendants(ctx, l.view, organization, CloudKind, FolderKind, ServiceAccountKind)
 	if err != nil {
 		return nil, "", err
 	}
 	slices.Sort(accounts)
+
 	r := &review{
 		listing:      l,
 		organization: q.OrganizationID,
@@ -97,6 +100,7 @@ func (s *Service) Review(ctx context.Context, call *Call, q ReviewQuery) ([]Find
 	if err != nil {
 		return nil, "", err
 	}
+
 	// Paginate over the accounts instead of the findings, so that each account is examined only once.
 	from, to, next := l.pageBounds(len(accounts) + len(public))
 	for i := from; i < to; i++ {
@@ -152,9 +156,11 @@ func (r *review) examineAccount(ctx context.Context, id string) error {
 	if err != nil {
 		return err
 	}
+
 	if err := r.examineRoles(ctx, &a, path); err != nil {
 		return err
 	}
+
 	if !a.Scopes.IsZero() {
 		description := "its tokens have the scopes " + strings.Join(a.Scopes.Names, ", ")
 		if len(a.Scopes.Tenants) > 0 {
@@ -162,6 +168,7 @@ func (r *review) examineAccount(ctx context.Context, id string) error {
 		}
 		r.findings = append(r.findings, Finding{Kind: ScopedAccount, Path: path, Description: description})
 	}
+
 	for _, k := range []struct{ kind, noun string }{{KeyKind, "authorized key"}, {APIKeyKind, "API key"}, {AccessKeyKind, "static access key"}} {
 		ids, err := children(ctx, r.view, a.resource(), k.kind)
 		if err != nil {
@@ -182,6 +189,7 @@ func (r *review) examineRoles(ctx context.Context, a *Account, path []NamedResou
 	if err != nil {
 		return err
 	}
+
 	var roles []string
 	for _, b := range bindings {
 		exposed, err := r.s.isExposed(ctx, r.view, a, b)
@@ -200,6 +208,7 @@ func (r *review) examineRoles(ctx context.Context, a *Account, path []NamedResou
 	if len(roles) == 0 {
 		return nil
 	}
+
 	actors, err := r.s.actorsOf(ctx, r.view, r.caller, a, r.organization)
 	if err != nil {
 		return err
@@ -218,6 +227,7 @@ func (r *review) examineKey(ctx context.Context, noun, id string, path []NamedRe
 	if err := authz.Yield(ctx); err != nil {
 		return err
 	}
+
 	// All three kinds of key records have these fields. The times are in Unix nanoseconds.
 	var key struct {
 		CreatedAt int64 `json:"createdAt"`
@@ -232,12 +242,14 @@ func (r *review) examineKey(ctx context.Context, noun, id string, path []NamedRe
 	if err != nil {
 		return err
 	}
+
 	date := func(ns int64) string { return time.Unix(0, ns).UTC().Format(time.DateOnly) }
 	use := "has never been used"
 	if usedAt != 0 {
 		use = "was last used on " + date(usedAt)
 	}
 	f := Finding{Path: path, KeyID: id, Description: fmt.Sprintf("its %s %s was created on %s and %s", noun, id, date(key.CreatedAt), use)}
+
 	switch {
 	case now-max(usedAt, key.CreatedAt) > int64(r.maxKeyIdle):
 		f.Kind = UnusedKey

@@ -132,6 +132,7 @@ func (s *Service) Roles(ctx context.Context, call *Call, f RoleFilter, p Page) (
 			return nil, "", err
 		}
 	}
+
 	c, err := s.catalogAt(l.view)
 	if err != nil {
 		return nil, "", err
@@ -142,6 +143,7 @@ func (s *Service) Roles(ctx context.Context, call *Call, f RoleFilter, p Page) (
 			all = append(all, role)
 		}
 	}
+
 	if !f.PredefinedOnly {
 		custom, err := l.customRoles(ctx, &f)
 		if err != nil {
@@ -149,6 +151,7 @@ func (s *Service) Roles(ctx context.Context, call *Call, f RoleFilter, p Page) (
 		}
 		all = append(all, custom...)
 	}
+
 	from, to, next := l.pageBounds(len(all))
 	return all[from:to], next, nil
 }
@@ -163,6 +166,7 @@ func (l *listing) customRoles(ctx context.Context, f *RoleFilter) ([]*Role, erro
 			return nil, err
 		}
 	}
+
 	var out []*Role
 	for _, organization := range organizations {
 		canGet, err := l.caller.allows(ctx, l.current, getOrganization, Resource{OrganizationKind, organization})
@@ -172,6 +176,7 @@ func (l *listing) customRoles(ctx context.Context, f *RoleFilter) ([]*Role, erro
 		if !canGet {
 			continue
 		}
+
 		ids, err := customRoleIDs(ctx, l.view, organization)
 		if err != nil {
 			return nil, err
@@ -189,6 +194,7 @@ func (l *listing) customRoles(ctx context.Context, f *RoleFilter) ([]*Role, erro
 			}
 		}
 	}
+
 	slices.SortFunc(out, func(a, b *Role) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	return out, nil
 }

@@ -120,16 +120,19 @@ func (s *Service) SetAccountScopes(ctx context.Context, call *Call, accountID st
 	if err != nil {
 		return nil, err
 	}
+
 	op, err := s.change(ctx, call, "SetAccountScopes", "Set the scopes of a service account", func(c *change) error {
 		return c.setScopes(accountID, g)
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	out := &ScopesSet{OperationID: op.ID, Complete: true}
 	if g.IsZero() {
 		return out, nil
 	}
+
 	// List the credentials only after the commit. Until then, non-operators could still add more.
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.AtLeast, Token: op.Token})
 	if err == nil {

@@ -26,6 +26,7 @@ func (s *Service) Self(ctx context.Context, call *Call) (*Self, error) {
 	if out.Name, err = subjectName(l.view, l.caller.Subject); err != nil {
 		return nil, err
 	}
+
 	grants, err := l.callerGrants(ctx)
 	if err != nil {
 		return nil, err
@@ -38,6 +39,7 @@ func (s *Service) Self(ctx context.Context, call *Call) (*Self, error) {
 			ids = append(ids, top.ID)
 		}
 	}
+
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
 		organization, err := nameResource(l.view, Resource{OrganizationKind, id})
@@ -90,6 +92,7 @@ func (s *Service) CallerPermissions(ctx context.Context, call *Call, resource Re
 	if err != nil {
 		return nil, "", err
 	}
+
 	c, err := s.catalogAt(l.current)
 	if err != nil {
 		return nil, "", err
@@ -97,10 +100,12 @@ func (s *Service) CallerPermissions(ctx context.Context, call *Call, resource Re
 	if _, ok := c.Kind(resource.Kind); !ok {
 		return nil, "", invalid("resource", resource.Kind, "unknown resource kind", "\"pemba iam catalog kinds\" lists all kinds")
 	}
+
 	path, err := pathOf(l.current, resource)
 	if err != nil {
 		return nil, "", err
 	}
+
 	seenRoles := map[string]bool{}
 	// matchesPrefix records, for each of the caller's permissions, whether it has the requested prefix.
 	matchesPrefix := map[string]bool{}
@@ -117,6 +122,7 @@ func (s *Service) CallerPermissions(ctx context.Context, call *Call, resource Re
 			matchesPrefix[permission] = strings.HasPrefix(permission, prefix)
 		}
 	}
+
 	all := slices.DeleteFunc(slices.Clone(c.Permissions()), func(permission string) bool { return !matchesPrefix[permission] })
 	slices.Sort(all)
 	from, to, next := l.pageBounds(len(all))

@@ -33,6 +33,7 @@ func (s *Service) SetService(ctx context.Context, call *Call, declared catalog.S
 		if err := c.requireOperator(); err != nil {
 			return err
 		}
+
 		current, err := s.catalogAt(c.view)
 		if err != nil {
 			return err
@@ -40,6 +41,7 @@ func (s *Service) SetService(ctx context.Context, call *Call, declared catalog.S
 		if declared.IsEmpty() && declared.Version == 0 {
 			return invalid("kinds", "", "a new service needs at least one kind", "declare its kinds, or send its version as expected_version to delete it")
 		}
+
 		previous := current.Service(declared.Name)
 		if previous.DeclaresSame(declared) {
 			return nil
@@ -49,6 +51,7 @@ func (s *Service) SetService(ctx context.Context, call *Call, declared catalog.S
 				fmt.Sprintf("the service %.100q has version %d, but this change is based on version %d", declared.Name, previous.Version, declared.Version),
 				"someone else has changed it; review that change and try again")
 		}
+
 		next, err := current.WithService(declared)
 		if err != nil {
 			return invalid("service", "", err.Error(), "correct the declaration")
@@ -56,6 +59,7 @@ func (s *Service) SetService(ctx context.Context, call *Call, declared catalog.S
 		if err := c.requireRemovedUnused(current, next); err != nil {
 			return err
 		}
+
 		if declared.IsEmpty() {
 			// A later service of the same name must not inherit the registrars.
 			registrars, err := c.registrars()
@@ -172,6 +176,7 @@ func (s *Service) updateCatalog(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	if current.Number() >= catalog.Number {
 		return nil
 	}
@@ -180,6 +185,7 @@ func (s *Service) updateCatalog(ctx context.Context) error {
 		// the leader.
 		return nil
 	}
+
 	c := s.systemChange(ctx, v)
 	next, err := c.updatedCatalog(current)
 	if err != nil {
@@ -188,6 +194,7 @@ func (s *Service) updateCatalog(ctx context.Context) error {
 	if err := c.replaceCatalog(current, next); err != nil {
 		return err
 	}
+
 	c.setEvent(&Event{Kind: updateCatalogEvent})
 	_, err = c.commit(maintenanceCaller)
 	if isConflict(err) {
@@ -197,6 +204,7 @@ func (s *Service) updateCatalog(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	s.config.Log.Info("role catalog updated", "from", current.Number(), "to", next.Number())
 	return nil
 }

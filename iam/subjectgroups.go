@@ -42,6 +42,7 @@ func (s *Service) AuthenticateIn(ctx context.Context, organizationID, token stri
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, nil, err
 	}
+
 	v, err := s.view(ctx, at)
 	if err != nil {
 		return nil, nil, err
@@ -53,6 +54,7 @@ func (s *Service) AuthenticateIn(ctx context.Context, organizationID, token stri
 	if caller.IsAnonymous() {
 		return nil, nil, newError(apierr.MissingIAMToken, "the IAM token is missing", "send an IAM token")
 	}
+
 	organization := Resource{OrganizationKind, organizationID}
 	if !resourceExists(v, organization) {
 		return nil, nil, notFound(organization)
@@ -60,6 +62,7 @@ func (s *Service) AuthenticateIn(ctx context.Context, organizationID, token stri
 	if err := caller.requireNotRevokedOn(v, organization); err != nil {
 		return nil, nil, err
 	}
+
 	groups, err := groupsWithMember(ctx, v, caller.Subject, organizationID)
 	if err != nil {
 		return nil, nil, err

@@ -23,11 +23,13 @@ func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (toke
 	defer func() {
 		s.reportUse(TokenCreated, authorizedKeyCredential, claims.SubjectID, claims.KeyID, err)
 	}()
+
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return "", 0, err
 	}
 	call.Seen = v.Token
+
 	audiences := append([]string{credential.VendorAudience}, s.config.Audiences...)
 	keyOf := func(kid string) (*rsa.PublicKey, string, error) { return publicKeyAt(v, kid) }
 	a, err := credential.VerifyAssertion(jwt, time.Unix(0, v.Time), audiences, keyOf)
@@ -43,6 +45,7 @@ func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (toke
 	if err != nil {
 		return "", 0, err
 	}
+
 	claims = credential.Claims{SubjectType: string(ServiceAccount), SubjectID: a.AccountID, KeyID: a.KeyID}
 	token, expiresAt, err = s.mint(v, claims, 0)
 	if err == nil {
@@ -236,6 +239,7 @@ func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (Su
 			return Subject{}, err
 		}
 		call.Seen = v.Token
+
 		ring, err := s.keyring(v)
 		if err != nil {
 			return Subject{}, err
@@ -244,6 +248,7 @@ func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (Su
 		if err != nil {
 			return Subject{}, invalid("iam_token", "", "The token is invalid: "+err.Error(), "send an IAM token")
 		}
+
 		subject := Subject{SubjectType(claims.SubjectType), claims.SubjectID}
 		key := revokedKey(claims.ID)
 		// An expired token needs no revocation. Use the watermark to decide that, because setting the
@@ -261,6 +266,7 @@ func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (Su
 		if err := c.setRevokedEvent(call, claims); err != nil {
 			return Subject{}, err
 		}
+
 		call.Seen, err = c.commitRevokedToken(subject, call.Address)
 		if !isConflict(err) {
 			return subject, err

@@ -121,11 +121,13 @@ func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string
 	if err := u.check(); err != nil {
 		return nil, err
 	}
+
 	return s.change(ctx, call, "AddUser", "Add user", func(c *change) error {
 		organization := Resource{OrganizationKind, organizationID}
 		if err := c.authorizeCreate("organization-manager.users.create", organization); err != nil {
 			return err
 		}
+
 		if u.FederationID == "" {
 			if err := c.authorizeAddUsers(organizationID, ""); err != nil {
 				return err
@@ -134,6 +136,7 @@ func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string
 				return err
 			}
 		}
+
 		created := u
 		created.ID = credential.NewID(iamIDPrefix)
 		created.CreatedAt = c.view.Time
@@ -146,6 +149,7 @@ func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string
 				return err
 			}
 		}
+
 		c.op.Resource = organization
 		c.op.User = &created
 		return c.createUser(&created)
@@ -347,6 +351,7 @@ func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id
 	if err := checkID("subject_id", id); err != nil {
 		return nil, err
 	}
+
 	job := deletion{}
 	op, err := s.change(ctx, call, "DeleteMembership", "Delete membership", func(c *change) error {
 		organization := Resource{OrganizationKind, organizationID}
@@ -361,9 +366,11 @@ func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id
 		if err := c.require("organization-manager.users.delete", organization); err != nil {
 			return err
 		}
+
 		c.op.Resource = organization
 		c.op.User = u.seenFrom(organizationID)
 		c.op.User.Organizations = nil
+
 		u.leave(organizationID)
 		job.Subject = u.Subject()
 		if len(u.Organizations) > 0 {
@@ -402,12 +409,14 @@ func (c *change) leaveOrganization(u *User, organization Resource) error {
 	if err := c.keepOwners(owned); err != nil {
 		return err
 	}
+
 	logins, err := loginsAt(c.view, u.ID, c.view.Watermark())
 	if err != nil {
 		return err
 	}
 	// Revoke the logins here, so that they do not work again if the user is added back. This also stores u.
 	c.revokeUnnamedLogins(logins, u, loginScope{organizations: []string{organization.ID}})
+
 	c.remove(userTuple(organization, who))
 	c.put(departuresKey(organization.ID), c.op.ID)
 	c.saveJob(&deletion{Resource: organization, Subject: who, Operations: []string{c.op.ID}})

@@ -39,6 +39,7 @@ func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView,
 	if err != nil {
 		return nil, err
 	}
+
 	issuer := oidc.UnverifiedIssuer(idToken)
 	var rejected error = &oidc.Error{Err: fmt.Errorf("no federation with the issuer %q is linked to the service account %s", issuer, accountID)}
 	tried := map[string]bool{}
@@ -47,6 +48,7 @@ func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView,
 			continue
 		}
 		tried[k.FederationID] = true
+
 		var f WorkloadFederation
 		found, err := load(v, workloadFederationKey(k.FederationID), &f)
 		if err != nil {
@@ -55,6 +57,7 @@ func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView,
 		if !found || f.Issuer != issuer {
 			continue
 		}
+
 		workload, err := s.workloadOf(ctx, v, &f, idToken)
 		if err == nil {
 			i := slices.IndexFunc(all, func(k *FederatedCredential) bool { return k.FederationID == f.ID && k.Workload == workload })
@@ -63,6 +66,7 @@ func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView,
 			}
 			err = &oidc.Error{IsSigned: true, Err: fmt.Errorf("its subject %q is not linked to the service account %s", workload, accountID)}
 		}
+
 		// Prefer an error from a federation that accepted the token's signature, because such an error is
 		// more specific.
 		var earlier *oidc.Error

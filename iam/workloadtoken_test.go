@@ -103,6 +103,7 @@ func TestWorkloadToken_RejectsOtherIDTokens(t *testing.T) {
 	victim, own := w.account, w.newAccount("own", w.folder())
 	w.link(own, strange, workload)
 	w.link(own, w.federation, "repo:acme/other:ref:refs/heads/main")
+
 	// These tokens stay invalid even if another federation has the same issuer but the attacker's
 	// keys.
 	imitation := w.done(w.CreateWorkloadFederation(t.Context(), w.owner, WorkloadFederation{
@@ -140,6 +141,7 @@ func TestWorkloadToken_RejectsOtherIDTokens(t *testing.T) {
 			t.Errorf("%s: got %v, want no token and an error with IsSigned = %v", name, err, test.isSigned)
 		}
 	}
+
 	late := w.issuer.Token(w.claims())
 	w.clock.Add(int64(time.Hour))
 	if _, _, err := w.workloadToken(t.Context(), &Call{}, victim.ID, late); err == nil {

@@ -68,6 +68,7 @@ func (l *Log) appendBatch(needsSync bool) error {
 	defer l.settle(batch)
 	l.copy.sent = batch
 	defer func() { l.copy.sent = nil }()
+
 	r := &appendRequest{after: &l.head, entry: &batch.entry, size: l.usage.size.Load() + batch.growth}
 	err := l.sendAppend(r)
 	switch {
@@ -86,6 +87,7 @@ func (l *Log) appendBatch(needsSync bool) error {
 		batch.finish(err, err == nil)
 		return err
 	}
+
 	l.putBack(batch)
 	switch {
 	case r.outcome == copyIsOutdated:
@@ -208,6 +210,7 @@ func (n *Node) sendAppends(ctx context.Context, pool *pgconnect.Lane, requests [
 		entries = append(entries, r.entry.data)
 		sizes = append(sizes, r.size)
 	}
+
 	var item int
 	var row appendRequest
 	var revision uint64
@@ -216,12 +219,14 @@ func (n *Node) sendAppends(ctx context.Context, pool *pgconnect.Lane, requests [
 		r.outcome, r.previousID, r.logBytes, r.snapshotDue = row.outcome, row.previousID, row.logBytes, row.snapshotDue
 		r.entry.revision = revision
 	}, &item, &row.outcome, &revision, &row.logBytes, &row.previousID, &row.snapshotDue)
+
 	now := n.watermark()
 	began, err := n.db.commit(ctx, pool, read, `SELECT * FROM pemba_log.append($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)`,
 		tenants, versions, lastRevisions, lastIDs, ids, entries, sizes, now, now+int64(n.config.step()), pool != n.db.shared)
 	if err != nil {
 		return fmt.Errorf("append: %w", err)
 	}
+
 	for _, r := range requests {
 		r.began = began
 	}

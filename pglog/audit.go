@@ -117,6 +117,7 @@ func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r := &pageReader{node: n, query: q, page: audit.NewPageBuilder(q), at: at}
 	if !q.NewestFirst || q.From != "" {
 		err = r.read(ctx)
@@ -128,6 +129,7 @@ func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 			err = r.read(ctx)
 		}
 	}
+
 	// Return a partial page without the error. The request for the next page will report it.
 	if err != nil && len(r.page.Records) == 0 {
 		return nil, err
@@ -142,6 +144,7 @@ func (r *pageReader) read(ctx context.Context) error {
 	if err := r.node.queryAsCaller(ctx, scanEach(nil, &newest, &maxDelay), `SELECT position, max_delay FROM pemba_log.audit_end`); err != nil {
 		return err
 	}
+
 	low, high := int64(0), newest
 	if since := r.query.Since; !since.IsZero() {
 		low = since.UnixNano()
@@ -151,6 +154,7 @@ func (r *pageReader) read(ctx context.Context) error {
 	if until, delay := r.query.Until, maxDelay+int64(time.Minute); !until.IsZero() && until.UnixNano() < high-delay {
 		high = until.UnixNano() + delay
 	}
+
 	for {
 		rows, err := r.nextRows(ctx, low, high)
 		if err == nil && !r.query.NewestFirst {
@@ -162,6 +166,7 @@ func (r *pageReader) read(ctx context.Context) error {
 		if err != nil || r.page.IsFull() {
 			return err
 		}
+
 		if len(rows) == 0 {
 			if !r.query.NewestFirst && r.at.Position <= high {
 				r.at.Position, r.at.Lines = high+1, 0
@@ -274,6 +279,7 @@ func (l *Log) AuditedWrites(ctx context.Context, q audit.WritesQuery) (records [
 	if err != nil {
 		return nil, 0, err
 	}
+
 	// Read the audit progress only now, to detect rows that were pruned or lost in a failover during the
 	// query above.
 	var audited, expired uint64
@@ -287,11 +293,13 @@ func (l *Log) AuditedWrites(ctx context.Context, q audit.WritesQuery) (records [
 	case expired > q.After:
 		return nil, 0, audit.ErrGap
 	}
+
 	next = q.Until
 	for _, row := range rows {
 		if row.after >= q.Until || (row.isGap() && row.after > q.After) {
 			return records, min(row.after, q.Until), nil
 		}
+
 		for line := range bytes.Lines(row.lines) {
 			if err := work.Of(ctx).Pause(ctx); err != nil {
 				return nil, 0, err

@@ -80,6 +80,7 @@ func (b *batcher[R]) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		calls, isFull := b.take()
 		if len(calls) == 0 {
 			continue
@@ -88,11 +89,13 @@ func (b *batcher[R]) run(ctx context.Context) {
 		for i, c := range calls {
 			requests[i] = c.request
 		}
+
 		began := time.Now()
 		err := b.send(ctx, requests)
 		for _, c := range calls {
 			c.done <- err
 		}
+
 		switch {
 		case err != nil:
 			b.rejectBacklog()

@@ -46,6 +46,7 @@ func (l *Log) compact(ctx context.Context) error {
 	if !isWasteful && !isSlow {
 		return nil
 	}
+
 	// Besides a copy of the live data, a compaction needs memory for growing its tables and for mapping old
 	// references to new ones.
 	need := live + live/2 + size/4

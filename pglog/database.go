@@ -202,6 +202,7 @@ var errLocked = fmt.Errorf("%w: another transaction has locked the tenant", errN
 func (d *database) commit(ctx context.Context, pool *pgconnect.Lane, read func(pgx.Rows) error, sql string, args ...any) (began int64, err error) {
 	limited, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
+
 	conn, err := pool.Acquire(limited)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", errNotCommitted, err)
@@ -210,6 +211,7 @@ func (d *database) commit(ctx context.Context, pool *pgconnect.Lane, read func(p
 	}
 	release := pool.Release
 	defer func() { release(conn) }()
+
 	notes := conn.PgConn().CustomData()
 	delete(notes, warningKey)
 
@@ -217,6 +219,7 @@ func (d *database) commit(ctx context.Context, pool *pgconnect.Lane, read func(p
 	var batch pgx.Batch
 	batch.Queue(d.inSchema(`SELECT pemba_log.require_commit()`)).QueryRow(func(row pgx.Row) error { return row.Scan(&now) })
 	batch.Queue(d.inSchema(sql), args...).Query(read)
+
 	began = monotonic()
 	sentAt := time.Now()
 	err = conn.SendBatch(limited, &batch).Close()
@@ -224,6 +227,7 @@ func (d *database) commit(ctx context.Context, pool *pgconnect.Lane, read func(p
 		// If the wait for the standby is canceled, PostgreSQL reports success with only a warning.
 		err = fmt.Errorf("the commit ended with a warning: %s", warning)
 	}
+
 	if rejection, ok := errors.AsType[*pgconn.PgError](err); ok && rejection.Code == "55P03" {
 		return 0, unavailable(errLocked)
 	}
@@ -239,6 +243,7 @@ func (d *database) commit(ctx context.Context, pool *pgconnect.Lane, read func(p
 		d.noteFailure(ctx, pool, err)
 		return 0, unavailable(err)
 	}
+
 	d.clock.observe(now, sentAt)
 	raise(&d.committedAt, began)
 	if d.isFailing.Load() && d.isFailing.Swap(false) {
@@ -275,6 +280,7 @@ func (d *database) noteFailure(ctx context.Context, pool *pgconnect.Lane, err er
 func (d *database) query(ctx context.Context, pool *pgconnect.Lane, read func(pgx.Rows) error, sql string, args ...any) error {
 	limited, cancel := context.WithTimeout(ctx, statementTimeout)
 	defer cancel()
+
 	var rows pgx.Rows
 	conn, err := pool.Acquire(limited)
 	if err == nil {
@@ -288,6 +294,7 @@ func (d *database) query(ctx context.Context, pool *pgconnect.Lane, read func(pg
 		rows.Close()
 		err = errors.Join(err, rows.Err())
 	}
+
 	switch {
 	case err == nil:
 		return nil

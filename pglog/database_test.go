@@ -31,11 +31,13 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the test starts three servers")
 	}
+
 	g := pgtest.StartGroup(t, pgtest.GroupConfig{})
 	database := g.Primary.NewDatabase(t)
 	url := database.At(g.Addrs()...).OwnerURL
 	l := create(t, openNode(t, Config{URL: url}), "shop")
 	stranded := openNode(t, Config{URL: database.OwnerURL})
+
 	old := g.Failover(t)
 	harness.Eventually(t, "a write succeeds on the new primary", func() bool {
 		// This only shortens the wait for the timeout.
@@ -56,6 +58,7 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
+
 	whileCanceling("a node starts although the old primary is listed first", func() error {
 		n, err := Open(t.Context(), Config{URL: url, Log: l.node.log})
 		if err == nil {
@@ -63,6 +66,7 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 		}
 		return err
 	})
+
 	whileCanceling("a node that knows only the old primary lists no tenants", func() error {
 		defer stranded.Close()
 		if tenants, err := stranded.List(t.Context(), "", 10); !errors.Is(err, commitlog.ErrNoDatabase) {
@@ -70,6 +74,7 @@ func TestCommit_LeavesAReplacedPrimaryThatKeepsRunning(t *testing.T) {
 		}
 		return nil
 	})
+
 	whileCanceling("the other lane leaves the old primary by itself", func() error {
 		d, err := newDatabase(Location{URL: url}, l.node.log)
 		if err != nil {

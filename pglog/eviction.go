@@ -44,22 +44,26 @@ func (n *Node) evictFor(caller work.Owner, need int64) {
 	if m.excess(need) <= 0 {
 		return
 	}
+
 	n.evictMu.Lock()
 	defer n.evictMu.Unlock()
 	if m.excess(need) <= 0 {
 		return
 	}
+
 	for _, c := range n.rankLogs(caller, need) {
 		excess := m.excess(need)
 		if excess <= 0 && (c.followers > 0 || c.size > excess+m.part(slackPercent)) {
 			return
 		}
+
 		// A single tenant may be larger than the memory target. Keep it until another load needs the memory,
 		// or it would be reloaded for every request.
 		isTooLarge := need == 0 && !c.log.isKept && c.size > m.shared() && c.size > m.part(tenantPercent)
 		if isTooLarge || (c.log.isKept && m.sum(forKept) <= m.part(keptPercent)) {
 			continue
 		}
+
 		n.counters.evictions.Add(1)
 		if !n.evictUnlessFollowed(c.log) {
 			n.evict(c.log)
@@ -102,6 +106,7 @@ func (n *Node) rankLogs(caller work.Owner, need int64) []candidate {
 			held[owner] += c.size
 		}
 	}
+
 	slices.SortStableFunc(candidates, func(a, b candidate) int { return cmp.Compare(b.rank, a.rank) })
 	return candidates
 }

@@ -102,6 +102,7 @@ func (n *Node) sendRound(ctx context.Context, requests []*roundRequest) error {
 			versions = append(versions, r.heads[i].version)
 		}
 	}
+
 	changed := map[string]head{}
 	var row head
 	var id []byte
@@ -114,11 +115,13 @@ func (n *Node) sendRound(ctx context.Context, requests []*roundRequest) error {
 		changed[row.tenant] = row
 	}, &row.tenant, &id, &row.revision, &row.id, &row.logBytes, &row.version, &row.name,
 		&row.firstRevision, &row.tenantIncarnation, &row.incarnation, &row.hasEnded, &safeRevision, &row.size)
+
 	began, err := n.db.commit(ctx, n.db.shared, read, `SELECT * FROM pemba_log.changed_heads($1, $2, $3, $4)`, tenants, revisions, entryIDs, versions)
 	if err != nil {
 		return err
 	}
 	n.counters.rounds.Add(1)
+
 	for _, r := range requests {
 		r.began = began
 		for i := range r.heads {

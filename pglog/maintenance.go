@@ -127,6 +127,7 @@ func (l *Log) maintain(ctx context.Context) (revision uint64, next int64, err er
 	if !h.exists() {
 		return h.revision, never, nil
 	}
+
 	retention := l.Retention()
 	if retention > 0 {
 		if err := errors.Join(l.deleteExpired(ctx, &h), l.moveHorizon(ctx, l.node.watermark()-int64(retention))); err != nil {
@@ -147,10 +148,12 @@ func (l *Log) maintain(ctx context.Context) (revision uint64, next int64, err er
 	case retention < 0:
 		return revision, never, nil
 	}
+
 	if expiry, exists := l.store.NextExpiry(h.name); exists && h.name == l.tenant {
 		kept := int64(l.expiredRetention())
 		next = min(expiry, never-kept) + kept
 	}
+
 	if oldest, exists := l.store.OldestChange(); exists {
 		var created int64
 		err = l.node.db.query(ctx, l.node.db.other, scanEach(nil, &created),

@@ -221,12 +221,14 @@ func (m *memory) reserve(ctx context.Context, caller work.Owner, c *charge, size
 		}
 		defer leave()
 	}
+
 	// Subtract the memory of reserved and preloaded tenants, but only up to their allowance. Anything beyond
 	// that can be evicted.
 	available := m.part(ceilingPercent-slackPercent) - min(m.sum(forKept), m.part(keptPercent+slackPercent))
 	if size > available {
 		return errTooLarge
 	}
+
 	bytes := min(loadBytes(size), available)
 	for range maxReserveAttempts {
 		// Evict only if the load would then fit. Eviction cannot free the memory that other loads have

@@ -135,26 +135,31 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 			return nil, err
 		}
 	}
+
 	n := &Node{config: c, log: c.Log, symbols: store.New(store.Options{}).Symbols(), savers: make(chan struct{}, maxSavers)}
 	n.roster, n.alarms = newRoster(), commitlog.NewAlarms(c.Log)
 	n.memory, n.maintainers = newMemory(c.MemoryLimit, n.evictFor), make(chan struct{}, maxMaintainers)
 	n.queueBudget = queue.NewBudget(c.MemoryLimit)
 	n.callerLoads, n.largeLoads = &work.Budget{Limit: maxCallerLoads}, &work.Budget{Limit: 1}
 	n.corrupt = &corruptTenants{alarms: n.alarms, heads: map[string]head{}}
+
 	var err error
 	n.db, err = newDatabase(Location{URL: c.URL, File: c.URLFile, Schema: c.Schema}, c.Log)
 	if err != nil {
 		return nil, err
 	}
 	n.callerConnections = &work.Budget{Limit: int64(n.db.maxCallerConnections())}
+
 	n.clock = clock.New(n.db.clock.read)
 	if c.Now != nil {
 		n.clock = clock.NewManual(c.Now)
 	}
+
 	n.running, n.stop = context.WithCancelCause(context.Background())
 	n.trail = newTrail(n)
 	n.Log = n.register(n.running, store.SystemTenant)
 	n.startSenders()
+
 	if err := n.load(ctx); err != nil {
 		n.Close()
 		return nil, err
@@ -181,11 +186,13 @@ func (n *Node) load(ctx context.Context) error {
 	if err := n.db.awaitCommit(ctx); err != nil {
 		return err
 	}
+
 	if err := n.sendHeartbeat(ctx); err != nil {
 		return err
 	}
 	n.start(n.sendHeartbeats)
 	n.start(func() { n.runEvery(heartbeatInterval, "failed to check for a synchronous standby", n.checkStandby) })
+
 	if _, err := n.ReadIndex(ctx); err != nil {
 		return fmt.Errorf("load the database's own records: %w", err)
 	}
@@ -203,9 +210,11 @@ func (n *Node) load(ctx context.Context) error {
 			}
 		}
 	}
+
 	n.trail.start()
 	n.start(func() { n.followChanges(n.running) })
 	n.start(func() { n.confirmOthers(n.running) })
+
 	for _, tenant := range n.config.Reserved {
 		// Corruption affects only its own tenant, and has already been logged.
 		if _, err := n.Open(ctx, tenant); err != nil && !errors.Is(err, commitlog.ErrCorrupt) {
@@ -215,6 +224,7 @@ func (n *Node) load(ctx context.Context) error {
 	if err := n.loadKept(ctx); err != nil {
 		return err
 	}
+
 	n.start(func() { n.stalls.Run(n.running, n.alarms, n.probe) })
 	n.start(func() { n.evictWhenOver(n.running) })
 	n.start(func() { n.compactAll(n.running) })

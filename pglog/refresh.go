@@ -141,6 +141,7 @@ func (n *Node) confirmOthers(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		heartbeat := n.roster.last.Load().began
 		var others []*Log
 		for l := range n.loaded() {
@@ -153,6 +154,7 @@ func (n *Node) confirmOthers(ctx context.Context) {
 				l.requestSync()
 			}
 		}
+
 		// Fill only half of each round, to leave capacity for client requests.
 		for logs := range slices.Chunk(others, maxRoundHeads/2) {
 			if err := n.confirm(logs, heartbeat); err != nil {

@@ -76,9 +76,11 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	if !t.hasNewEntries.Swap(false) && len(s.due.tenants) == 0 && !isScan {
 		return nil
 	}
+
 	if err := errors.Join(t.flush(ctx), s.due.removeStored(ctx, t.node)); err != nil {
 		return err
 	}
+
 	var failure error
 	// Use a random order, so that nodes tend to work on different tenants.
 	for _, i := range rand.Perm(len(s.due.tenants)) {
@@ -90,10 +92,12 @@ func (s *sweeper) sweep(ctx context.Context) error {
 			return failure
 		}
 	}
+
 	if failure != nil || isScan {
 		s.due.until = ""
 	}
 	t.checked.Store(new(s.due.until))
+
 	next, err := t.readBacklog(ctx)
 	if err == nil {
 		s.due = next
@@ -118,9 +122,11 @@ func (n *Node) fillAudit(ctx context.Context, tenant string, target uint64) erro
 		if err != nil || done >= target {
 			return err
 		}
+
 		if done != previous {
 			previous, attempts, failure = done, 0, nil
 		}
+
 		switch {
 		case attempts > 2:
 			return fmt.Errorf("the records after revision %d were not accepted", done)

@@ -117,6 +117,7 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 	r := n.roster
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	status, err := json.Marshal(n.ownStatus())
 	if err != nil {
 		return err
@@ -125,6 +126,7 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 	if known.age() > forgottenAfter {
 		known.count = 0
 	}
+
 	h := heartbeat{since: known.until}
 	var c changes
 	var hasStandby bool
@@ -140,6 +142,7 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 	if h.level > store.FeatureLevel {
 		return fmt.Errorf("the data has feature level %d, and this node supports %d: %w; use that version", h.level, store.FeatureLevel, store.ErrNewerVersion)
 	}
+
 	n.clock.Raise(w)
 	if c.isComplete && h.count%heartbeatsPerScan != 0 {
 		n.confirmUnchanged(known.began, h.began, c.tenants)
@@ -149,6 +152,7 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 	}
 	r.last.Store(&h)
 	notify(r.beaten)
+
 	r.hadStandby = r.hadStandby || hasStandby
 	n.alarms.Set(commitlog.AlarmDatabaseWritesLost, h.hasLoss,
 		`The database has lost acknowledged commits. Run "pemba database recover", and reapply the lost revocations.`)

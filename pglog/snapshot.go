@@ -225,9 +225,11 @@ func (l *Log) saveSnapshot(ctx context.Context, c *capture, due int64) (isSaved 
 	if c == nil {
 		return false, nil
 	}
+
 	n, h := l.node, &c.head
 	l.usage.captures.Add(1)
 	defer l.usage.captures.Add(-1)
+
 	// Account for the encoder's table of objects and for the write buffers.
 	buffers := &charge{kind: forCopy}
 	n.memory.resize(buffers, c.size/16+min(c.size, 4*partBytes))
@@ -241,11 +243,13 @@ func (l *Log) saveSnapshot(ctx context.Context, c *capture, due int64) (isSaved 
 	if err != nil || w.id == 0 {
 		return false, err
 	}
+
 	buffer := bufio.NewWriterSize(w, partBytes)
 	_, err = c.WriteTo(buffer)
 	if err := errors.Join(err, buffer.Flush()); err != nil {
 		return false, err
 	}
+
 	// Mark the snapshot as complete only if all parts exist. A failover may have lost some, which would later
 	// look like corruption.
 	err = n.db.query(ctx, n.db.other, scanEach(nil, &isSaved), `

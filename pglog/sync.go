@@ -132,16 +132,19 @@ func (l *Log) reach(h *head) error {
 		c.base = *h
 		return fmt.Errorf("%w: the log has no entries", commitlog.ErrCorrupt)
 	}
+
 	gap := h.logBytes - c.base.logBytes
 	if c.base.id != c.applied.id {
 		// An earlier attempt stopped partway, so the size of the missing entries is unknown.
 		gap = math.MaxInt64
 	}
+
 	isOtherTenant := h.firstRevision != c.base.firstRevision || h.exists() != c.base.exists()
 	if isOtherTenant || (!h.exists() && h.version != c.base.version) {
 		c.store = nil
 	}
 	c.base = *h
+
 	if c.store == nil {
 		if h.exists() {
 			l.node.counters.countLoad(&l.head)
@@ -151,6 +154,7 @@ func (l *Log) reach(h *head) error {
 		}
 		gap = h.logBytes
 	}
+
 	for c.applied.revision < h.revision {
 		entries, err := l.node.readEntries(h, c.applied.revision, gap)
 		if err != nil {
@@ -160,6 +164,7 @@ func (l *Log) reach(h *head) error {
 			return err
 		}
 	}
+
 	if c.applied.id != h.id {
 		return fmt.Errorf("%w: entry %d is not the one that the head names", commitlog.ErrCorrupt, h.revision)
 	}
@@ -175,6 +180,7 @@ func (l *Log) applyNext(entries []entry) error {
 	if len(entries) == 0 {
 		return errHeadMissing
 	}
+
 	hasLast := entries[0].revision == c.applied.revision
 	switch {
 	case c.applied.id == 0:
@@ -184,12 +190,14 @@ func (l *Log) applyNext(entries []entry) error {
 	case entries[0].id != c.applied.id:
 		return errLost
 	}
+
 	if hasLast {
 		entries = entries[1:]
 	}
 	if len(entries) == 0 {
 		return errTrimmed
 	}
+
 	defer c.load.suspend()
 	for i := range entries {
 		if entries[i].revision != c.applied.revision+1 {

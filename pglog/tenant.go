@@ -40,10 +40,12 @@ func (l *Log) changeTenant(ctx context.Context, c store.Command) (store.Outcome,
 	if err := c.Validate(); err != nil {
 		return store.Outcome{}, commitlog.NotProposed(fmt.Errorf("validate command: %w", err))
 	}
+
 	claim := admission.ClaimOf(&c, c.Append(nil))
 	if err := l.ledger.Admit(&claim, admission.Disk{}); err != nil {
 		return store.Outcome{}, commitlog.NotProposed(err)
 	}
+
 	tracked := l.node.stalls.Begin(logOf(c.Tenant))
 	out, err := l.commitTenantChange(ctx, c)
 	// A rejected command was never committed, so do not report it to the stall detector as a successful
@@ -53,6 +55,7 @@ func (l *Log) changeTenant(ctx context.Context, c store.Command) (store.Outcome,
 	if err != nil || (out.Code != store.OK && logOf(c.Tenant) != l.tenant) {
 		return out, err
 	}
+
 	// Bring this node's copies of the tenant up to date, so that later requests see the change.
 	if logOf(c.Tenant) == l.tenant {
 		if _, err := l.ReadIndex(ctx); err != nil {
@@ -73,6 +76,7 @@ func (l *Log) commitTenantChange(ctx context.Context, c store.Command) (store.Ou
 		if err != nil {
 			return store.Outcome{}, commitlog.NotProposed(err)
 		}
+
 		change, code := l.planChange(h, c)
 		if code != store.OK {
 			return store.Outcome{Code: code, Detail: c.Tenant}, nil
@@ -80,6 +84,7 @@ func (l *Log) commitTenantChange(ctx context.Context, c store.Command) (store.Ou
 		if err := l.addTerm(ctx, &change); err != nil {
 			return store.Outcome{}, commitlog.NotProposed(err)
 		}
+
 		var revision uint64
 		isSent := false
 		err = l.node.withinShare(ctx, func(context.Context) (err error) {
@@ -136,11 +141,13 @@ func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
 			// Read never fails.
 			_, _ = rand.Read(change.head.identity[:])
 		}
+
 		change.name, change.isFirst = c.Tenant, true
 		change.commands = change.head.initCommands(c.FeatureLevel)
 		if c.Tenant != store.SystemTenant {
 			change.commands = append(change.commands, c)
 		}
+
 		for _, r := range c.Records {
 			if r.Key == store.StoreRecord {
 				change.storeRecord = r.Value
@@ -158,6 +165,7 @@ func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
 			change.storeRecord, _, _ = v.Record(store.StoreRecord)
 		}
 	}
+
 	switch {
 	case h.name != oldName:
 		return change, store.CodeTenantUnknown

@@ -26,9 +26,11 @@ func (l *Log) addTerm(ctx context.Context, change *headChange) error {
 		return err
 	}
 	old := store.Predecessor{Cluster: store.ClusterDigest(h.identity.clusterID()), Incarnation: h.incarnation, Revision: h.revision}
+
 	// Choose an incarnation that is higher than the old one. The random part keeps it distinct from any lost
 	// incarnations, even if the clock has jumped backward.
 	h.incarnation = max(h.incarnation, uint64(max(template.Time, 0)/1000)) + 1 + rand.Uint64N(1<<24)
+
 	begin, end := template, template
 	begin.Kind, begin.Tenant, begin.NewIncarnation = store.KindIncarnation, "", h.incarnation
 	if h.isRecovering {
@@ -36,6 +38,7 @@ func (l *Log) addTerm(ctx context.Context, change *headChange) error {
 	}
 	end.Records = []store.RecordUpdate{store.EndTerm(old)}
 	change.commands = append(change.commands, begin, end)
+
 	if recordsOf := l.node.config.RecoveryRecords[h.name]; recordsOf != nil && h.isRecovering {
 		template.Tenant, template.Actor, template.Records = h.name, actor, recordsOf(fmt.Sprint(h.incarnation))
 		change.commands = append(change.commands, template)

@@ -148,9 +148,11 @@ func (t *trail) flush(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+
 	if err := t.resolve(ctx); err != nil {
 		return err
 	}
+
 	t.mu.Lock()
 	rows, lost := slices.Clone(t.queue), t.lostCalls
 	t.lostCalls = 0
@@ -158,11 +160,13 @@ func (t *trail) flush(ctx context.Context) error {
 	if lost > 0 {
 		t.node.log.Error("call records are missing from the audit trail, because the database did not accept them in time", "records", lost)
 	}
+
 	for len(rows) > 0 {
 		count := countBatch(rows)
 		if err := t.node.storeAudit(ctx, rows[:count]); err != nil {
 			return err
 		}
+
 		t.mu.Lock()
 		for _, r := range rows[:count] {
 			t.queuedBytes -= r.bytes()
@@ -246,6 +250,7 @@ func (t *trail) expire(ctx context.Context) error {
 	if err := n.sendHeartbeat(n.running); err != nil {
 		return err
 	}
+
 	keepFrom := n.watermark() - int64(t.options.Keep)
 	changesSize, callsSize := t.options.Sizes()
 	shortfalls := map[string]audit.Shortfall{}
@@ -257,6 +262,7 @@ func (t *trail) expire(ctx context.Context) error {
 				return err
 			}
 		}
+
 		s, err := t.measureShortfall(ctx, isCall, keepFrom)
 		if err != nil {
 			return err
@@ -267,6 +273,7 @@ func (t *trail) expire(ctx context.Context) error {
 		}
 		shortfalls[name] = s
 	}
+
 	t.shortfalls.Store(&shortfalls)
 	return nil
 }

@@ -111,6 +111,7 @@ func TestCache_ChangesNoDecision(t *testing.T) {
 	seed, _ := harness.Simulation(t)
 	t.Log("seed", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
+
 	start := func(c server.Config) (*client.Client, string) {
 		c.Log = harness.Discard
 		s := harness.Must(server.Open(t.Context(), c))
@@ -119,14 +120,17 @@ func TestCache_ChangesNoDecision(t *testing.T) {
 		t.Cleanup(func() { dialed.Close() })
 		return dialed, s.Addr()
 	}
+
 	// The node never evicts the tenant, because that would discard its cached results.
 	storage := testnode.NewStorage(t)
 	node, addr := start(server.Config{DataDir: storage.DataDir, Database: server.DatabaseConfig{URL: storage.DatabaseURL}})
 	uncached, _ := start(server.Config{DataDir: t.TempDir(), CacheSize: -1})
+
 	writeSchema := func(text string) (token string) {
 		harness.Must(uncached.WriteSchema(t.Context(), client.WriteSchemaRequest{Schema: text}))
 		return harness.Must(node.WriteSchema(t.Context(), client.WriteSchemaRequest{Schema: text})).ConsistencyToken
 	}
+
 	// toggle deletes the tuples that are stored, and writes the others.
 	isStored := map[string]bool{}
 	toggle := func(texts ...string) (token string) {
@@ -143,8 +147,10 @@ func TestCache_ChangesNoDecision(t *testing.T) {
 		harness.Must(uncached.Write(t.Context(), r))
 		return harness.Must(node.Write(t.Context(), r)).ConsistencyToken
 	}
+
 	writeSchema(cacheSchema)
 	token := toggle(cacheTuples()...)
+
 	edge, _ := start(server.Config{Edge: server.EdgeConfig{Follow: []string{addr}, Tenants: []string{"default"}}, MaxStaleness: time.Hour})
 	replica := harness.Must(Open(t.Context(), node, Config{MaxStaleness: time.Hour}))
 	t.Cleanup(func() { replica.Close() })
@@ -172,6 +178,7 @@ func TestCache_ChangesNoDecision(t *testing.T) {
 			}
 			token, toggled = toggle(text), append(toggled, text)
 		}
+
 		pages = []cachePage{drawCachePage(t, random, uncached, "0"), drawCachePage(t, random, uncached, "1")}
 		awaitToken(t, replica, token)
 		for _, r := range readers {
@@ -186,6 +193,7 @@ func TestCache_ChangesNoDecision(t *testing.T) {
 			}
 		}
 	}
+
 	for _, r := range readers {
 		t.Logf("%s: %d cache hits after a write", r.name, r.hitsAfterWrite)
 		if lacksHits(r) {

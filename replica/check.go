@@ -82,6 +82,7 @@ func (r *Replica) BatchCheck(ctx context.Context, checks []client.Check) (client
 	if len(checks) == 0 {
 		return client.BatchCheckResponse{}, nil
 	}
+
 	tenant, requested := cmp.Or(checks[0].Tenant, r.config.Tenant), checks[0].Consistency
 	d, consistency, why := r.route(tenant, requested)
 	for i := range checks {
@@ -93,6 +94,7 @@ func (r *Replica) BatchCheck(ctx context.Context, checks []client.Check) (client
 			why = notCovered
 		}
 	}
+
 	if why == local {
 		if a, ok := d.batch(ctx, checks, consistency); ok {
 			r.counts.local.add()
@@ -100,6 +102,7 @@ func (r *Replica) BatchCheck(ctx context.Context, checks []client.Check) (client
 		}
 		why = undecided
 	}
+
 	checks = slices.Clone(checks)
 	return queryCluster(ctx, r, why, tenant, requested, func(consistency client.Consistency) (client.BatchCheckResponse, error) {
 		for i := range checks {
@@ -115,12 +118,14 @@ func (d dataset) batch(ctx context.Context, checks []client.Check, consistency a
 	if len(checks) > maxQueries {
 		return response, false
 	}
+
 	request := authz.BatchRequest{Queries: make([]authz.Query, len(checks)), Consistency: consistency}
 	request.ContextualRelations = checks[0].ContextualRelations
 	request.Contextual, ok = contextualOf(checks[0].ContextualTuples)
 	if !ok {
 		return response, false
 	}
+
 	for i := range checks {
 		check := &checks[i]
 		request.Queries[i], _, ok = queryOf(check.Object, check.Permission, check.Subject, check.Context, nil)
@@ -128,10 +133,12 @@ func (d dataset) batch(ctx context.Context, checks []client.Check, consistency a
 			return response, false
 		}
 	}
+
 	a, err := d.Reader.BatchCheck(ctx, request)
 	if err != nil {
 		return response, false
 	}
+
 	response = client.BatchCheckResponse{
 		Results:          make([]client.BatchCheckResult, len(a.Results)),
 		ConsistencyToken: a.Token,

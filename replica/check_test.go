@@ -73,6 +73,7 @@ func TestCheck_FallsBackToTheCluster(t *testing.T) {
 		before := r.Status()
 		got, err := r.Decide(within(t), tc.query)
 		after := r.Status()
+
 		var why Reason
 		for reason, n := range after.Remote {
 			if n > before.Remote[reason] {
@@ -82,6 +83,7 @@ func TestCheck_FallsBackToTheCluster(t *testing.T) {
 		if why != tc.want || (why == "" && after.Local != before.Local+1) {
 			t.Errorf("%v: asked remotely because of %q, want %q", tc.query, why, tc.want)
 		}
+
 		remote, remoteErr := w.Decide(within(t), tc.query)
 		got.Steps, got.Reads, remote.Steps, remote.Reads = 0, 0, 0, 0
 		got.DecisionTime, got.ConsistencyToken = remote.DecisionTime, remote.ConsistencyToken

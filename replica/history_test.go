@@ -27,6 +27,7 @@ func TestHistory_LocalDecisionsMatchTheServer(t *testing.T) {
 	w := newWorld(t)
 	w.schema(schemas[0])
 	replicas := []*Replica{w.open(Config{}), w.open(Config{Permissions: []string{"document#view"}})}
+
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var writes atomic.Int64
@@ -46,6 +47,7 @@ func TestHistory_LocalDecisionsMatchTheServer(t *testing.T) {
 		end := time.Now().Add(d)
 		isDone = func() bool { return time.Now().After(end) }
 	}
+
 	r := rand.New(rand.NewPCG(1, 1))
 	for !isDone() {
 		q := make([]client.Check, 10)
@@ -60,6 +62,7 @@ func TestHistory_LocalDecisionsMatchTheServer(t *testing.T) {
 			checked++
 			seen[result.Decision]++
 		}
+
 		for i, replica := range replicas {
 			got, ok := repeat(t, replica, q, want)
 			if !ok {
@@ -73,10 +76,12 @@ func TestHistory_LocalDecisionsMatchTheServer(t *testing.T) {
 			}
 		}
 	}
+
 	stop()
 	if err := <-ended; err != nil {
 		t.Fatal(err)
 	}
+
 	t.Logf("%d questions during %d writes: %v; repeated %v", checked, writes.Load(), seen, repeated)
 	for i, n := range repeated {
 		if n < checked/2 {
@@ -86,6 +91,7 @@ func TestHistory_LocalDecisionsMatchTheServer(t *testing.T) {
 	if len(seen) != 3 {
 		t.Errorf("decisions %v", seen)
 	}
+
 	for _, replica := range replicas {
 		if s := replica.Status(); s.Lost > 0 {
 			t.Errorf("lost changes: %+v", s)

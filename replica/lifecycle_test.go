@@ -132,11 +132,13 @@ func TestReplica_DropsItsDataWhenTheTenantIsDeleted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	create()
 	if _, err := w.Write(within(t),
 		client.WriteRequest{Tenant: "shop", Touch: []tuple.Tuple{parse(t, "document:a#viewer@user:ann")}}); err != nil {
 		t.Fatal(err)
 	}
+
 	r := w.open(Config{Tenant: "shop"})
 	request := checkOf(t, "document:a#view@user:ann", client.Any()) // It goes to the replica's tenant, not the client's.
 	if a, err := r.Decide(within(t), request); err != nil || !a.Allowed() {
@@ -147,6 +149,7 @@ func TestReplica_DropsItsDataWhenTheTenantIsDeleted(t *testing.T) {
 	if err != nil || batch.Results[0].Decision != client.Allowed {
 		t.Fatalf("%+v, %v", batch, err)
 	}
+
 	objects := r.ListObjects(within(t), client.ObjectQuery{Type: "document", Permission: "view", Subject: request.Subject})
 	if got := texts(objects); got != "a <nil>, " {
 		t.Errorf("listed %q, want the object a", got)
@@ -155,11 +158,13 @@ func TestReplica_DropsItsDataWhenTheTenantIsDeleted(t *testing.T) {
 	if err != nil || len(subjects.Results) != 1 || subjects.Results[0].ID != "ann" {
 		t.Errorf("listed %v with the error %v, want ann", subjects.Results, err)
 	}
+
 	if _, err := tenants.DeleteTenant(within(t), &pb.DeleteTenantRequest{Name: "shop"}); err != nil {
 		t.Fatal(err)
 	}
 	// MaxStaleness is an hour, so staleness cannot be why the replica stops being ready.
 	harness.Eventually(t, "the copy is deleted", func() bool { return !r.Status().Ready })
+
 	create()
 	harness.Eventually(t, "the new tenant is copied", func() bool {
 		a, err := r.Decide(within(t), request)

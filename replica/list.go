@@ -36,12 +36,14 @@ func (r *Replica) ListObjectsPage(ctx context.Context, q client.ObjectQuery) (cl
 // in with the page information.
 func (r *Replica) listObjects(ctx context.Context, q client.ObjectQuery, info *client.PageInfo) iter.Seq2[client.ListResult, error] {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
+
 	fromReplica := func() ([]client.ListResult, reason) {
 		d, consistency, why := r.routeList(q.Tenant, q.Consistency, q.Type, q.Permission, q.Cursor != "" || (info != nil && q.Limit > 0))
 		query, contextual, ok := queryOf(tuple.Object{}, q.Permission, q.Subject, q.Context, q.ContextualTuples)
 		if why != local || !ok || q.Limit < 0 {
 			return nil, cmp.Or(why, undecided)
 		}
+
 		return collect(ctx, info, func() (*authz.List, error) {
 			return d.Reader.ListObjects(ctx, authz.ListObjectsRequest{
 				Type:                q.Type,
@@ -57,6 +59,7 @@ func (r *Replica) listObjects(ctx context.Context, q client.ObjectQuery, info *c
 			})
 		})
 	}
+
 	fromCluster := func() (remote iter.Seq2[client.ListResult, error], err error) {
 		q := q // Copy q, because the list may be iterated again.
 		if q.Cursor == "" {
@@ -72,6 +75,7 @@ func (r *Replica) listObjects(ctx context.Context, q client.ObjectQuery, info *c
 		}
 		return client.InternalOf(r.client).ListObjects(ctx, q, info), err
 	}
+
 	return r.list(fromReplica, fromCluster)
 }
 
@@ -93,12 +97,14 @@ func (r *Replica) ListSubjectsPage(ctx context.Context, q client.SubjectQuery) (
 // in with the page information.
 func (r *Replica) listSubjects(ctx context.Context, q client.SubjectQuery, info *client.PageInfo) iter.Seq2[client.ListResult, error] {
 	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
+
 	fromReplica := func() ([]client.ListResult, reason) {
 		d, consistency, why := r.routeList(q.Tenant, q.Consistency, q.Object.Type, q.Permission, q.Cursor != "" || (info != nil && q.Limit > 0))
 		query, contextual, ok := queryOf(q.Object, q.Permission, tuple.Subject{}, q.Context, q.ContextualTuples)
 		if why != local || !ok || q.Limit < 0 {
 			return nil, cmp.Or(why, undecided)
 		}
+
 		return collect(ctx, info, func() (*authz.List, error) {
 			return d.Reader.ListSubjects(ctx, authz.ListSubjectsRequest{
 				Object:      q.Object,
@@ -114,6 +120,7 @@ func (r *Replica) listSubjects(ctx context.Context, q client.SubjectQuery, info 
 			})
 		})
 	}
+
 	fromCluster := func() (remote iter.Seq2[client.ListResult, error], err error) {
 		q := q // Copy q, because the list may be iterated again.
 		if q.Cursor == "" {
@@ -129,6 +136,7 @@ func (r *Replica) listSubjects(ctx context.Context, q client.SubjectQuery, info 
 		}
 		return client.InternalOf(r.client).ListSubjects(ctx, q, info), err
 	}
+
 	return r.list(fromReplica, fromCluster)
 }
 

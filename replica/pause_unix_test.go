@@ -61,6 +61,7 @@ func TestCheck_AfterAPauseOfTheService(t *testing.T) {
 		t.Skip("stops and continues a real process")
 	}
 	t.Parallel()
+
 	w := newWorld(t, "document:a#viewer@user:ann")
 	proxy := faultproxy.Start(t, w.server.Addr())
 	service := exec.Command(os.Args[0])
@@ -73,6 +74,7 @@ func TestCheck_AfterAPauseOfTheService(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := service.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -80,6 +82,7 @@ func TestCheck_AfterAPauseOfTheService(t *testing.T) {
 		_ = service.Process.Kill()
 		_ = service.Wait()
 	})
+
 	outputLines := bufio.NewScanner(out)
 	sendCheck := func() {
 		if _, err := io.WriteString(queries, "document:a#view@user:ann\n"); err != nil {
@@ -97,6 +100,7 @@ func TestCheck_AfterAPauseOfTheService(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	harness.Eventually(t, "a local answer", func() bool { sendCheck(); return readResult() == "allowed 1" })
 
 	signal(syscall.SIGSTOP)
@@ -107,10 +111,12 @@ func TestCheck_AfterAPauseOfTheService(t *testing.T) {
 	w.remove("document:a#viewer@user:ann")
 	sendCheck()
 	<-time.After(pausedStaleness)
+
 	signal(syscall.SIGCONT)
 	if a := readResult(); strings.HasPrefix(a, "allowed") {
 		t.Errorf("%s by the copy from before the pause", a)
 	}
+
 	proxy.Resume()
 	harness.Eventually(t, "the revocation", func() bool { sendCheck(); return strings.HasPrefix(readResult(), "denied") })
 }

@@ -22,6 +22,7 @@ func TestReplica_BoundsTheStalenessOfRemoteResults(t *testing.T) {
 	t.Parallel()
 	w := newWorldWith(t, server.Config{MaxStaleness: time.Hour, Cluster: server.ClusterConfig{RaftAddr: "127.0.0.1:0"}}, "")
 	token := w.touch("invoice:i#payer@user:ann")
+
 	other, err := server.Open(t.Context(), server.Config{
 		DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), NodeID: "n2",
 		Cluster: server.ClusterConfig{RaftAddr: "127.0.0.1:0", Join: []string{w.server.Addr()}},
@@ -34,12 +35,14 @@ func TestReplica_BoundsTheStalenessOfRemoteResults(t *testing.T) {
 		s, _ := pb.NewClusterServiceClient(w.Conn()).GetStatus(within(t), &pb.GetStatusRequest{})
 		return len(s.GetMembers()) == 2 && s.GetMembers()[0].GetVoter() && s.GetMembers()[1].GetVoter()
 	})
+
 	recent := w.open(Config{Permissions: []string{"document#view"}})
 	stale, err := Open(t.Context(), w.Client, Config{MaxStaleness: time.Nanosecond})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer stale.Close()
+
 	if err := other.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -65,16 +68,19 @@ func TestReplica_BoundsTheStalenessOfRemoteResults(t *testing.T) {
 			if err := query(within(t), recent, at); err != nil {
 				t.Errorf("%s at %v, with a recent copy: %v", name, at, err)
 			}
+
 			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 			if err := query(ctx, stale, at); err == nil {
 				t.Errorf("%s at %v: an answer from data that is too old", name, at)
 			}
 			cancel()
 		}
+
 		if err := query(within(t), stale, client.Exactly(token)); err != nil {
 			t.Errorf("%s at its own revision: %v", name, err)
 		}
 	}
+
 	// A server that is behind the replica must not serve the request.
 	if at, _ := recent.remoteConsistency(within(t), "default", client.Any(), nil); at.Token() == "" {
 		t.Errorf("with a recent copy, the cluster is asked at %v", at)

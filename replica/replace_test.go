@@ -30,9 +30,11 @@ func TestCheck_WhileTheReplicaReloads(t *testing.T) {
 		}
 		return fmt.Sprintf("definition user {}\n%sdefinition document {\n  relation viewer: user\n%s  permission view = viewer%s\n}\n", &types, &relations, &view)
 	}
+
 	w := newWorld(t)
 	w.schema(schema(0))
 	r := w.open(Config{Permissions: []string{"document#view"}, MaxStaleness: 400 * time.Millisecond}) // its age is measured often
+
 	var revoked [replacements]atomic.Pointer[string]
 	var n atomic.Int64 // counts revocations
 	var checkers sync.WaitGroup
@@ -48,6 +50,7 @@ func TestCheck_WhileTheReplicaReloads(t *testing.T) {
 				if n.Load() == 0 {
 					continue
 				}
+
 				i := rand.IntN(int(n.Load()))
 				a, err := r.Decide(t.Context(), checkOf(t, fmt.Sprintf("document:a#view@user:%d", i), client.AtLeast(*revoked[i].Load())))
 				if err != nil || a.Decision != client.Denied {
@@ -57,6 +60,7 @@ func TestCheck_WhileTheReplicaReloads(t *testing.T) {
 			}
 		})
 	}
+
 	copies := map[*follower.Replica]bool{r.follower.Replica(): true}
 	for i := range replacements {
 		viewer := fmt.Sprintf("document:a#viewer@user:%d", i)
@@ -65,6 +69,7 @@ func TestCheck_WhileTheReplicaReloads(t *testing.T) {
 		token := w.remove(viewer)
 		revoked[i].Store(&token)
 		n.Add(1)
+
 		harness.Eventually(t, "a copy with the revocation", func() bool {
 			d := r.follower.Replica()
 			if d == nil || copies[d] {
@@ -74,6 +79,7 @@ func TestCheck_WhileTheReplicaReloads(t *testing.T) {
 			return true
 		})
 	}
+
 	harness.Eventually(t, "an answer of a copy", func() bool { return r.Status().Local > 0 || t.Failed() })
 	close(stop)
 	checkers.Wait()

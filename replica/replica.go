@@ -117,6 +117,7 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 		return nil, fmt.Errorf("open replica: DecisionSample: %w", err)
 	}
 	config.Tenant, _ = client.InternalOf(c).Effective(config.Tenant, client.Any())
+
 	checker, err := check.New(check.Options{MaxCost: cacheBytes})
 	if err != nil {
 		return nil, fmt.Errorf("open replica: %w", err)
@@ -125,6 +126,7 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 	if config.DecisionLog != nil {
 		r.log = decisionlog.New(config.DecisionLog, decisionlog.Config{Sample: sample, Context: config.DecisionContext})
 	}
+
 	var memory *follower.Memory
 	if config.MaxBytes > 0 {
 		memory = &follower.Memory{Limit: config.MaxBytes, Fix: "raise Config.MaxBytes, or copy less with Config.Permissions"}

@@ -78,11 +78,13 @@ func newCompiledCaveat(pacer *pace.Pacer, c *Caveat) (*CompiledCaveat, error) {
 	if len(errs) > 0 {
 		return nil, errs
 	}
+
 	pacer.Pause()
 	quick, err := planCaveat(env, ast, maxQuickCost)
 	if err != nil {
 		return nil, Errors{ErrorAt(c.BodyPos, "", "%v", err)}
 	}
+
 	out := &CompiledCaveat{
 		caveat:  c,
 		dialect: d,
@@ -212,12 +214,14 @@ func (c *CompiledCaveat) eval(args map[string]any, p programs, maxSize int) (val
 		vars[param.Name] = v
 		size += int(sizeOf(v))
 	}
+
 	if c.caveat.OpenFGA && len(unknown) > 0 {
 		return false, slices.DeleteFunc(c.Params(), func(name string) bool { return vars[name] != nil }), nil
 	}
 	if size > maxSize {
 		return false, nil, ErrQuickLimit
 	}
+
 	out, err := p.run(vars, unknown)
 	if err != nil {
 		return false, nil, err

@@ -140,6 +140,7 @@ func (c *CompiledCaveat) valueDifference(typ string, value any) string {
 	if !isText {
 		return ""
 	}
+
 	if c.caveat.OpenFGA {
 		if strings.ContainsFunc(text, unicode.IsControl) {
 			return "current versions of OpenFGA ignore a tuple with control characters, and pemba evaluates it; remove them"
@@ -149,6 +150,7 @@ func (c *CompiledCaveat) valueDifference(typ string, value any) string {
 		}
 		return ""
 	}
+
 	switch typ {
 	case "uint":
 		if _, ok := toInt(text); !ok {

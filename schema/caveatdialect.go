@@ -79,6 +79,7 @@ func (d *dialect) check(pacer *pace.Pacer, c *Caveat, budget *float64) (*cel.Env
 	if err != nil {
 		return nil, nil, Errors{ErrorAt(c.Pos, c.Name, "%v", err)}
 	}
+
 	spend := func(work float64) bool {
 		*budget -= work
 		if work > maxStepWork {
@@ -86,6 +87,7 @@ func (d *dialect) check(pacer *pace.Pacer, c *Caveat, budget *float64) (*cel.Env
 		}
 		return *budget >= 0
 	}
+
 	if budget != nil && !spend(parseWork(c.Body)) {
 		return nil, nil, tooComplex(c)
 	}
@@ -100,6 +102,7 @@ func (d *dialect) check(pacer *pace.Pacer, c *Caveat, budget *float64) (*cel.Env
 	if issues.Err() != nil {
 		return nil, nil, bodyErrors(c, issues.Errors())
 	}
+
 	if ast.OutputType() != cel.BoolType {
 		return nil, nil, Errors{ErrorAt(c.BodyPos, "", "the expression of caveat %s must have the type bool, not %s", c.Name, ast.OutputType())}
 	}

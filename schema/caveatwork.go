@@ -51,6 +51,7 @@ func checkWork(c *Caveat, parsed *cel.Ast) float64 {
 		}
 		depth = max(depth, levels)
 	}
+
 	ast.PreOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		nodes++
 		switch e.Kind() {
@@ -79,6 +80,7 @@ func checkWork(c *Caveat, parsed *cel.Ast) float64 {
 			}
 		}
 	}))
+
 	return nodes*(12_000+width*depth*(150+depth*depth)) + patterns
 }
 

@@ -252,6 +252,7 @@ func (d *differ) compareMember(m member, old, new *Relation) {
 	if dir == 0 {
 		return
 	}
+
 	d.seeds[m] = append(d.seeds[m], seed{m, dir})
 	d.changes = append(d.changes, Change{
 		Kind:        kindOf(dir),

@@ -120,6 +120,7 @@ func TestCompare_ClaimsWhatHoldsForAllValues(t *testing.T) {
 			s := parseValid(t, "use self\ndefinition d { permission x = "+expr+"\n}")
 			return s.Definitions[0].Relations[0]
 		}
+
 		f := newLoneBuilder()
 		f.isAcyclic = func(string) bool { return true }
 		got, same := f.compare(f.body(parse(c.old)), f.body(parse(c.new)))

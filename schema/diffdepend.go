@@ -51,6 +51,7 @@ func (d *differ) arrow(arrow member, e *Arrow) {
 	if !d.inBoth(tupleset) {
 		return // only one schema has the arrow, so the comparison of expressions covers it
 	}
+
 	kinds := d.kindsOf(d.old.relation(tupleset), d.new.relation(tupleset))
 	if dir := d.throughKinds(kinds, e); dir != 0 {
 		d.seeds[tupleset] = append(d.seeds[tupleset], seed{arrow, dir})
@@ -60,6 +61,7 @@ func (d *differ) arrow(arrow member, e *Arrow) {
 			d.fromCaveat(t.Caveat, arrow)
 		}
 	}
+
 	seen := map[string]bool{}
 	for _, t := range d.new.relation(tupleset).Types {
 		target := member{t.Type, e.next()}
@@ -67,6 +69,7 @@ func (d *differ) arrow(arrow member, e *Arrow) {
 			continue
 		}
 		seen[t.Type] = true
+
 		inOld, inNew := d.old.relation(target) != nil, d.new.relation(target) != nil
 		switch {
 		case inOld && inNew && e.Rest() != nil:
@@ -156,6 +159,7 @@ func (d *differ) propagate(c *Change) {
 	for _, s := range d.seeds[from] {
 		mark(s.member, s.direction)
 	}
+
 	for len(work) > 0 {
 		m := work[len(work)-1]
 		work = work[:len(work)-1]
@@ -182,6 +186,7 @@ func (d *differ) propagate(c *Change) {
 	if !c.Complete {
 		return
 	}
+
 	for m, dir := range directions {
 		if m != from && d.inBoth(m) {
 			c.Effects = append(c.Effects, Effect{m.typ, m.name, kindOf(dir)})
@@ -218,6 +223,7 @@ func (d *differ) isAcyclic(m member, arrow string) bool {
 				work = append(work, next)
 			}
 		}
+
 		s.eachReference(m.typ, &Arrow{Tupleset: tupleset, Target: target}, visit)
 		for len(work) > 0 {
 			current := work[len(work)-1]
@@ -226,6 +232,7 @@ func (d *differ) isAcyclic(m member, arrow string) bool {
 			if current == m || d.visits > maxVisits {
 				return false
 			}
+
 			r := s.relation(current)
 			for _, t := range r.Types {
 				visit(member{t.Type, t.Relation})

@@ -330,6 +330,7 @@ func (f *formBuilder) leaves(r *Relation, visit func(e Expr, negative bool)) {
 			}
 		}
 	}
+
 	// Reset the count, so that inlining stops at the same point as it does in f.body.
 	f.parts = 0
 	walk(r.Expr(), false)

@@ -24,6 +24,7 @@ func Summarize(old, new *Schema, changes []Change) []Effect {
 		}
 		kinds[m] = kind
 	}
+
 	for _, c := range changes {
 		if c.KeepsAccess {
 			continue
@@ -35,11 +36,13 @@ func Summarize(old, new *Schema, changes []Change) []Effect {
 			add(member{e.Type, e.Name}, e.Kind)
 		}
 	}
+
 	if slices.ContainsFunc(changes, func(c Change) bool { return !c.Complete }) {
 		for _, m := range commonMembers(old, new) {
 			kinds[m] = Changed
 		}
 	}
+
 	var effects []Effect
 	for _, m := range slices.SortedFunc(maps.Keys(kinds), compareMembers) {
 		effects = append(effects, Effect{Type: m.typ, Name: m.name, Kind: kinds[m]})

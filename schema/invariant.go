@@ -240,12 +240,14 @@ func (p *invariantParser) followArrow(from []*Definition, a *Arrow) (to []*Defin
 			p.fail(ErrorAt(a.Pos, a.Tupleset, "the left side of an arrow must be a relation that has no expression and accepts no wildcard"))
 			return nil
 		}
+
 		for _, t := range tupleset.Types {
 			p.pacer.Step(1)
 			if isSeen[t.Type] {
 				continue
 			}
 			isSeen[t.Type] = true
+
 			target := p.findType(t.Type, Pos{})
 			p.pacer.Step(len(target.Relations))
 			if target.Relation(a.next()) != nil {
@@ -256,6 +258,7 @@ func (p *invariantParser) followArrow(from []*Definition, a *Arrow) (to []*Defin
 			}
 		}
 	}
+
 	if to == nil {
 		err := ErrorAt(a.TargetPos, a.next(), "no type of %s has such a relation or permission", a.Tupleset)
 		err.Hint = hint

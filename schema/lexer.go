@@ -72,6 +72,7 @@ func (l *lexer) next() (token, *Error) {
 		return t, err
 	}
 	t.pos, t.offset = l.pos(), l.offset
+
 	n := 0
 	switch c := l.peek(0); {
 	case l.offset == len(l.src):
@@ -97,6 +98,7 @@ func (l *lexer) next() (token, *Error) {
 		_, n = utf8.DecodeRuneInString(l.src[l.offset:])
 		return t, ErrorAt(t.pos, l.src[l.offset:l.offset+n], "unexpected character")
 	}
+
 	t.text = strings.Trim(l.src[l.offset:l.offset+n], "`")
 	l.skip(n)
 	l.end = l.offset
@@ -177,6 +179,7 @@ func tidyComment(text string) string {
 	for i := range lines {
 		lines[i] = strings.TrimRight(lines[i], " \t\r")
 	}
+
 	rest := lines[1:]
 	starred, first := true, true
 	indent := ""
@@ -192,6 +195,7 @@ func tidyComment(text string) string {
 		}
 		indent = commonPrefix(indent, blank)
 	}
+
 	for i, line := range rest {
 		switch {
 		case line == "":
@@ -276,6 +280,7 @@ func celWordLen(s string) int {
 	if n == len(s) || (s[n] != '"' && s[n] != '\'') {
 		return n
 	}
+
 	switch strings.ToLower(s[:n]) {
 	case "", "b":
 	case "r", "br", "rb":
@@ -283,6 +288,7 @@ func celWordLen(s string) int {
 	default:
 		return n
 	}
+
 	quote := s[n : n+1]
 	if strings.HasPrefix(s[n:], strings.Repeat(quote, 3)) {
 		quote = strings.Repeat(quote, 3)

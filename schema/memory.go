@@ -106,6 +106,7 @@ func (p *Stats) addDefinition(d *Definition) {
 	for _, r := range d.Relations {
 		typesOf[r.Name] += int64(len(r.Types))
 	}
+
 	arrows := map[[2]string]bool{}
 	var addExpr func(r *Relation, e Expr)
 	addExpr = func(r *Relation, e Expr) {
@@ -127,6 +128,7 @@ func (p *Stats) addDefinition(d *Definition) {
 			addExpr(r, child)
 		}
 	}
+
 	p.NameBytes += int64(len(d.Name))
 	for _, r := range d.Relations {
 		p.Relations++

@@ -30,6 +30,7 @@ func otherUsesHint(pacer *pace.Pacer, source, first string) string {
 		p.file()
 	}
 	delete(missing, first)
+
 	// Without their use directives, "self" and "expiration" are ordinary names. They are not errors if the
 	// schema declares them.
 	isExpiration := func(c *Caveat) bool { return c.Name == "expiration" }
@@ -48,6 +49,7 @@ func otherUsesHint(pacer *pace.Pacer, source, first string) string {
 			}
 		}
 	}
+
 	var directives []string
 	for _, flag := range slices.Sorted(maps.Keys(missing)) {
 		if missing[flag] {

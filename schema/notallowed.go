@@ -83,6 +83,7 @@ func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
 			Hint:    s.SuggestType(t.Object.Type),
 		}
 	}
+
 	r := object.Relation(t.Relation)
 	if r == nil {
 		return &NotAllowedError{
@@ -103,6 +104,7 @@ func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
 			Hint:    "write to one of its relations",
 		}
 	}
+
 	subject := s.Definition(t.Subject.Type)
 	if subject == nil {
 		return &NotAllowedError{
@@ -123,6 +125,7 @@ func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
 			Hint:    s.SuggestPublic(name, subject),
 		}
 	}
+
 	return s.subjectNotAllowed(object.Name+"#"+r.Name, r.Types, t)
 }
 
@@ -138,6 +141,7 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 			matching = append(matching, r)
 		}
 	}
+
 	accepts := "accepts " + strings.Join(accepted, " | ")
 	if len(matching) == 0 {
 		return &NotAllowedError{
@@ -148,6 +152,7 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 			Hint:    "it " + accepts,
 		}
 	}
+
 	if t.Caveat != "" && !slices.ContainsFunc(s.Caveats, func(c *Caveat) bool { return c.Name == t.Caveat }) {
 		names := make([]string, len(s.Caveats))
 		for i, c := range s.Caveats {
@@ -166,6 +171,7 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 			Hint:    hint,
 		}
 	}
+
 	err := &NotAllowedError{
 		Kind:    TraitsNotAccepted,
 		Field:   "caveat",

@@ -78,6 +78,7 @@ func (x *partialExpander) relations(members []Member) []*Relation {
 			relations = append(relations, m.Relation)
 			continue
 		}
+
 		p := x.partials[m.Spread.Partial]
 		if p == nil {
 			continue
@@ -90,6 +91,7 @@ func (x *partialExpander) relations(members []Member) []*Relation {
 		if x.state[p] == inExpansion || x.err != nil {
 			continue
 		}
+
 		for _, r := range p.Relations {
 			x.included += r.size()
 		}
@@ -226,6 +228,7 @@ func (v *validator) checkPartialCycles() {
 		path = path[:len(path)-1]
 		state[p] = expanded
 	}
+
 	for _, p := range v.schema.Partials {
 		if state[p] == 0 && v.partials[p.Name] == p {
 			visit(p)

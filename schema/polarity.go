@@ -176,6 +176,7 @@ func (d *Dependencies) addExpr(pacer *pace.Pacer, n vertex, relations map[string
 		if len(d.uses[arrow]) > 0 {
 			return
 		}
+
 		tuples := Grants
 		// With .all(), the first tuple can grant access, and each additional tuple can revoke it.
 		if e.All {
@@ -315,6 +316,7 @@ func (d *Dependencies) unsafe(pacer *pace.Pacer, changes []TupleChange, isFirstS
 			mixed = append(mixed, c.Type+"#"+c.Relation)
 		}
 	}
+
 	// Changes that both grant and revoke access are the root cause, so if there are any, report only those.
 	if len(mixed) > 0 {
 		all = mixed

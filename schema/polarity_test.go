@@ -15,6 +15,7 @@ func TestDependencies_OrderChanges(t *testing.T) {
 			relation blocked: group#member
 			relation pardoned: user
 		`
+
 	for _, tt := range []struct {
 		permissions string
 		changes     string // the expected order, with "<" between steps
@@ -37,6 +38,7 @@ func TestDependencies_OrderChanges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		d, last := NewDependencies(s), -1
 		var changes []TupleChange
 		for group := range strings.SplitSeq(tt.changes, "<") {
@@ -52,6 +54,7 @@ func TestDependencies_OrderChanges(t *testing.T) {
 				last, changes = step, append(changes, c)
 			}
 		}
+
 		if got := strings.Join(d.UnsafeRelations(changes, false), " "); got != tt.unsafe {
 			t.Errorf("%s: unsafe are %q, want %q", tt.permissions, got, tt.unsafe)
 		}

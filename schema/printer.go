@@ -20,6 +20,7 @@ func Print(s *Schema) string {
 		p.comments("", u.Doc)
 		p.line("", "use ", u.Flag)
 	}
+
 	wasImport := false
 	for _, d := range declarations(s) {
 		_, isImport := d.(*Import)
@@ -27,6 +28,7 @@ func Print(s *Schema) string {
 			p.blank()
 		}
 		wasImport = isImport
+
 		switch d := d.(type) {
 		case *Definition:
 			p.members("definition", d)
@@ -39,6 +41,7 @@ func Print(s *Schema) string {
 			p.line(`import "`, d.Path, `"`)
 		}
 	}
+
 	if len(s.Trailing) > 0 {
 		p.blank()
 		p.comments("", s.Trailing)

@@ -31,6 +31,7 @@ func (v *validator) findCycles() {
 			v.rels = append(v.rels, rel)
 		}
 	}
+
 	var visited []*node
 	finder := scc.New(func(n *node) []*node {
 		visited = append(visited, n)
@@ -43,6 +44,7 @@ func (v *validator) findCycles() {
 	for _, rel := range v.rels {
 		finder.Component(&rel.node)
 	}
+
 	// Number all visited nodes, which include arrows as well as relations.
 	for _, n := range visited {
 		n.component = finder.Component(n)

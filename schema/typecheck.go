@@ -117,6 +117,7 @@ func (v *validator) reachedTypes() [][]string {
 	for _, rel := range v.rels {
 		components = max(components, rel.component)
 	}
+
 	direct := make([][]string, components+1)
 	edges := make([][]edge, components+1)
 	for _, rel := range v.rels {
@@ -128,6 +129,7 @@ func (v *validator) reachedTypes() [][]string {
 			edges[a.component] = append(edges[a.component], a.edges...)
 		}
 	}
+
 	// Components are numbered in dependency order, so one pass is enough.
 	reached := make([][]string, components+1)
 	steps := 0
@@ -138,6 +140,7 @@ func (v *validator) reachedTypes() [][]string {
 		for _, t := range direct[c] {
 			set[t] = true
 		}
+
 		for _, e := range edges[c] {
 			if seen[e.to.component] {
 				continue

@@ -35,6 +35,7 @@ func validate(pacer *pace.Pacer, s *Schema, budget *float64) ([]Warning, error) 
 		return nil, Errors{lowered.err}
 	}
 	s = lowered.schema()
+
 	v := &validator{
 		pacer:      pacer,
 		budget:     budget,
@@ -50,6 +51,7 @@ func validate(pacer *pace.Pacer, s *Schema, budget *float64) ([]Warning, error) 
 		byRelation: map[string][]*definitionInfo{},
 		arrows:     map[arrowKey]*arrowInfo{},
 	}
+
 	v.declare()
 	for _, d := range declarations(s) {
 		if len(v.errs) >= maxErrors {
@@ -66,6 +68,7 @@ func validate(pacer *pace.Pacer, s *Schema, budget *float64) ([]Warning, error) 
 		v.findCycles()
 		v.checkExpectedTypes()
 	}
+
 	if len(v.errs) > 0 {
 		slices.SortStableFunc(v.errs, func(a, b *Error) int {
 			return cmp.Or(cmp.Compare(a.Line, b.Line), cmp.Compare(a.Column, b.Column))
@@ -178,6 +181,7 @@ func (v *validator) declare() {
 		}
 	}
 	v.declarePartials()
+
 	type key struct {
 		name     string
 		isCaveat bool // under "use openfga", caveats have their own namespace
@@ -202,6 +206,7 @@ func (v *validator) declare() {
 			}
 			v.caveats[d.Name] = d
 		}
+
 		if first, twice := taken[k]; twice {
 			v.report(ErrorAt(pos, d.declName(), "there is already a definition or caveat with this name on line %d", first.Line), nil)
 		} else {
@@ -347,6 +352,7 @@ func (v *validator) checkRestrictions(rel *relationInfo) {
 			seen[text] = true
 		}
 		v.checkTraits(t)
+
 		info, known := v.defs[t.Type]
 		if !known {
 			v.report(ErrorAt(t.Pos, t.Type, "unknown type"), keysOf(v.defs))
@@ -356,6 +362,7 @@ func (v *validator) checkRestrictions(rel *relationInfo) {
 		if t.Wildcard {
 			rel.wildcard = t.Type + ":*"
 		}
+
 		switch {
 		case t.Relation == "":
 			// A plain subject or a wildcard has no relation to check.

@@ -295,6 +295,7 @@ func IneffectiveExclusions(s *Schema) (errs Errors) {
 	}
 	uses := NewDependencies(s).uses
 	polarity := propagate(pace.Unpaced(), uses, members)
+
 	// An arrow has a target if it leads to a declared relation or permission, possibly through helper
 	// permissions.
 	hasTarget := map[vertex]bool{}
@@ -305,6 +306,7 @@ func IneffectiveExclusions(s *Schema) (errs Errors) {
 		}
 		return hasTarget[e.to]
 	}
+
 	for _, d := range s.Definitions {
 		for _, r := range d.Relations {
 			for _, e := range operands(r.Rewrite) {
@@ -312,6 +314,7 @@ func IneffectiveExclusions(s *Schema) (errs Errors) {
 				if !isArrow || len(errs) == maxErrors || isIgnored(r.Doc, warnArrowUnreachable) {
 					continue
 				}
+
 				arrow := vertex{member: arrowMember(d.Name, a)}
 				if polarity[arrow]&Denies != 0 && !reachesMember(dependency{to: arrow}) {
 					err := ErrorAt(a.TargetPos, a.Target, "no type of %s has such a relation or permission, so the ban %s never works", a.Tupleset, a)

@@ -47,6 +47,7 @@ func serveAdmin(listener net.Listener, metrics prometheus.Gatherer, notReady fun
 		MaxRequestsInFlight: 4,
 		Timeout:             time.Minute,
 	}))
+
 	mux.HandleFunc("GET /healthz", serveLiveness)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if why := notReady(); why != "" {
@@ -55,11 +56,13 @@ func serveAdmin(listener net.Listener, metrics prometheus.Gatherer, notReady fun
 		}
 		fmt.Fprintln(w, "ok")
 	})
+
 	mux.HandleFunc("/debug/pprof/", loopbackOnly(pprof.Index))
 	// Do not serve /debug/pprof/cmdline, because the command line may contain a database password.
 	mux.HandleFunc("/debug/pprof/profile", loopbackOnly(pprof.Profile))
 	mux.HandleFunc("/debug/pprof/symbol", loopbackOnly(pprof.Symbol))
 	mux.HandleFunc("/debug/pprof/trace", loopbackOnly(pprof.Trace))
+
 	server := &http.Server{
 		Handler:           mux,
 		ReadHeaderTimeout: 10 * time.Second,

@@ -97,6 +97,7 @@ func TestMetrics_HaveDocumentedNamesAndValues(t *testing.T) {
 	s := open(t, Config{})
 	s.sendSampleRequests(t)
 	got := s.metrics(t)
+
 	const check = `method="Check",service="pemba.v1.PermissionService"`
 	for series, want := range map[string]float64{
 		`pemba_requests_total{code="OK",` + check + `}`:                                         2,
@@ -126,6 +127,7 @@ func TestMetrics_HaveDocumentedNamesAndValues(t *testing.T) {
 			t.Errorf("%s is %v (%v), want %v", series, value, ok, want)
 		}
 	}
+
 	for _, series := range []string{
 		"pemba_raft_term", "pemba_raft_commit_index", "pemba_raft_last_log_index", "pemba_raft_log_bytes", "pemba_disk_free_bytes", "pemba_memory_limit_bytes",
 		"pemba_disk_sync_duration_seconds_count", "pemba_disk_sync_duration_seconds_sum",
@@ -136,6 +138,7 @@ func TestMetrics_HaveDocumentedNamesAndValues(t *testing.T) {
 			t.Errorf("%s is %v", series, got[series])
 		}
 	}
+
 	secured := open(t, Config{TLSCert: cert, TLSKey: key})
 	if got := secured.metrics(t)[`pemba_tls_certificate_expiry_timestamp_seconds{port="client"}`]; got <= 0 {
 		t.Errorf("the certificate expires at %v", got)

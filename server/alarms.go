@@ -26,6 +26,7 @@ func (s *Server) updateAlarms(node backend) {
 		expiring = append(expiring, found[commitlog.AlarmCredentialExpiring]...)
 		overdue = append(overdue, found[commitlog.AlarmCertificateExpiryImminent]...)
 	}
+
 	if s.tls != nil {
 		noteEndpoint("client port", s.tls.failed.Load(), s.tls.current().certificates)
 	}
@@ -35,6 +36,7 @@ func (s *Server) updateAlarms(node backend) {
 	if certificates := s.followCertificates.Load(); certificates != nil {
 		noteEndpoint("connection to the cluster", false, certificates)
 	}
+
 	if s.callers != nil {
 		if s.callers.table.failed.Load() {
 			broken = append(broken, "the keys file")
@@ -46,6 +48,7 @@ func (s *Server) updateAlarms(node backend) {
 			}
 		}
 	}
+
 	var short []string
 	shortfalls := node.AuditShortfalls()
 	for _, log := range slices.Sorted(maps.Keys(shortfalls)) {
@@ -62,6 +65,7 @@ func (s *Server) updateAlarms(node backend) {
 		}
 		alarms.Set(cause, len(found) > 0, fmt.Sprintf(format, strings.Join(found, ", and ")))
 	}
+
 	set(commitlog.AlarmReloadFailed, broken, "The node cannot load %s, and would fail to restart. See its log.")
 	set(commitlog.AlarmCredentialExpiring, expiring, "Replace these expiring credentials: %s.")
 	set(commitlog.AlarmCertificateExpiryImminent, overdue, "New connections fail, or soon will: %s. Renew the certificates now.")

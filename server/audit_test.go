@@ -80,11 +80,13 @@ func TestAudit_ShowsATenantTheCallsThatLackAScope(t *testing.T) {
 	k.add(t, "silent", "scopes=backup")
 	k.add(t, "reader", "scopes=read")
 	k.write(t, "")
+
 	s := open(t, Config{KeysFile: k.file})
 	c := dial(t, s)
 	for _, tenant := range []string{"mine", "theirs"} {
 		c.callForTenant(tenant, k.of["all"], pb.TenantService_CreateTenant_FullMethodName)
 	}
+
 	var want []string
 	expect := func(caller, method string) {
 		want = append(want, "KIND_REJECTED "+caller+" mine "+method+" MISSING_SCOPE")
@@ -100,11 +102,13 @@ func TestAudit_ShowsATenantTheCallsThatLackAScope(t *testing.T) {
 	if len(want) < 20 {
 		t.Fatalf("too few methods are refused: %q", want)
 	}
+
 	// For other keys, only the request says which tenant is concerned.
 	for _, method := range []string{pb.PermissionService_Check_FullMethodName, pb.TupleService_Import_FullMethodName, pb.TupleService_Watch_FullMethodName} {
 		c.callForTenant("mine", k.of["shared"], method)
 		expect("shared", method)
 	}
+
 	for path, method := range map[string]string{
 		pb.TupleService_Write_FullMethodName: pb.TupleService_Write_FullMethodName,
 		pb.TupleService_Read_FullMethodName:  pb.TupleService_Read_FullMethodName,
@@ -124,6 +128,7 @@ func TestAudit_ShowsATenantTheCallsThatLackAScope(t *testing.T) {
 		if strings.HasPrefix(path, "/v1/") {
 			r.Header.Set("Pemba-Tenant", "mine")
 		}
+
 		response, err := http.DefaultClient.Do(r)
 		if err != nil {
 			t.Fatal(err)
@@ -131,6 +136,7 @@ func TestAudit_ShowsATenantTheCallsThatLackAScope(t *testing.T) {
 		response.Body.Close()
 		expect("json", method)
 	}
+
 	// Here the handler finds that a scope is missing.
 	explain := plausibleRequest(t, pb.PermissionService_Explain_FullMethodName[1:], "mine").ProtoReflect()
 	explain.Set(explain.Descriptor().Fields().ByName("include_origins"), protoreflect.ValueOfBool(true))

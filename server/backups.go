@@ -118,8 +118,10 @@ func (b *backups) run(ctx context.Context) {
 	if err := b.config.probe(); err != nil {
 		b.log.Error("this node cannot make scheduled backups", "err", err)
 	}
+
 	tick := time.NewTicker(b.pace)
 	defer tick.Stop()
+
 	// dueSince is when this node first saw that a backup is due. It is zero while no backup is due.
 	var dueSince time.Time
 	// If the probe hung, the node may have been closed in the meantime.
@@ -133,10 +135,12 @@ func (b *backups) run(ctx context.Context) {
 		} else if dueSince.IsZero() {
 			dueSince = time.Now()
 		}
+
 		if isDue && time.Since(dueSince) >= b.startDelay(&state) {
 			dueSince = time.Time{}
 			b.makeBackup(ctx, old, state)
 		}
+
 		select {
 		case <-ctx.Done():
 			return
@@ -206,6 +210,7 @@ func (b *backups) makeBackup(ctx context.Context, old []byte, s backup.State) {
 	if s.Archive == "" && (s.FirstAttempt.IsZero() || s.FirstAttempt.After(now)) {
 		s.FirstAttempt = now
 	}
+
 	s.Begin(now.Truncate(b.config.Interval), b.node.Status().NodeID)
 	claim := s.Encode()
 	if isClaimed, err := b.node.SwapBackupRecord(ctx, old, claim); !isClaimed || err != nil {
@@ -214,12 +219,14 @@ func (b *backups) makeBackup(ctx context.Context, old []byte, s backup.State) {
 		}
 		return
 	}
+
 	start := time.Now()
 	err := b.save(ctx, &s)
 	if ctx.Err() != nil {
 		// This node is stopping. Another node will take over.
 		return
 	}
+
 	s.Ended = b.node.Clock().Now().UTC()
 	s.Outcome, s.Error = backup.Succeeded, ""
 	if err != nil {
@@ -241,6 +248,7 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	if err != nil {
 		return err
 	}
+
 	data, err := b.service.Backup(ctx, authz.Caller{Name: "system:backup"}, b.node)
 	if err != nil {
 		return err
@@ -251,10 +259,12 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	if err != nil {
 		return err
 	}
+
 	s.Archive = storage.Path(m.Name())
 	s.Time = m.Time
 	s.Size = size
 	s.FirstAttempt = time.Time{}
+
 	if b.config.RetentionCount < 0 {
 		return nil
 	}

@@ -159,6 +159,7 @@ func (c *callers) find(ctx context.Context, token, certificate string) (authz.Ca
 			return client, unlistedCallerError("the certificate", certificate, "cert:"+escapeName(certificate))
 		}
 	}
+
 	if r := client.Privileges; r != nil && !r.Expires.IsZero() && !c.now().Before(r.Expires) {
 		return client, errExpired
 	}
@@ -202,11 +203,13 @@ func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token s
 	if err != nil {
 		return authz.Caller{}, err
 	}
+
 	prefix, name := c.tokens.config.callerName(claims)
 	if len(name) > maxSubject || strings.ContainsFunc(name, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return authz.Caller{}, invalidIDToken(errors.New("its subject or name is not a text of up to 255 printable characters"))
 	}
 	client := authz.Caller{Name: prefix + name, Credential: guard.CredentialIDToken, Expires: claims.Expiry}
+
 	// Stop at the first matching line even if it rejects the token, because a later line might allow more.
 	var line callerLine
 	var unverified error
@@ -216,6 +219,7 @@ func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token s
 			break
 		}
 	}
+
 	// Normally the token must have been issued to an accepted OAuth client. Make an exception if the matching
 	// line selects the token by its client, as in "oidc:azp=ci".
 	if err := claims.CheckClient(c.tokens.clients); err != nil && line.name != claims.ClientClaim() {
@@ -223,6 +227,7 @@ func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token s
 		rejected.Fix = "get one for an accepted client, or add this client to the server's --oidc-client-ids"
 		return client, rejected
 	}
+
 	switch {
 	case line.isRejected:
 		return client, errBrokenKeysFile

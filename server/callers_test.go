@@ -100,6 +100,7 @@ func TestCallers_WithIDTokens(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	end := time.Now().Add(time.Hour).Truncate(time.Second).UTC()
 	tokenEnd := end.Add(time.Hour)
 	c := dial(t, open(t, Config{OIDC: OIDCConfig{Issuer: issuer.URL, Audience: "pemba"}, KeysFile: writeFile(t, line,
@@ -108,6 +109,7 @@ func TestCallers_WithIDTokens(t *testing.T) {
 		"oidc:groups=support scopes=read",
 		"oidc:email=ann@example.com scopes=audit expires-at=2100-01-01", // after the token
 	)}))
+
 	claims := func(more map[string]any) map[string]any {
 		all := map[string]any{"sub": "ann", "aud": "pemba", "exp": tokenEnd.Unix()}
 		for name, value := range more {
@@ -120,6 +122,7 @@ func TestCallers_WithIDTokens(t *testing.T) {
 	}
 	name := func(reason string) *pembav1.WhoAmIResponse { return &pembav1.WhoAmIResponse{Name: reason} }
 	platform := map[string]any{"groups": []string{"support", "platform"}, "email": "ann@example.com"}
+
 	c.expect("the first line that matches", issuer.Token(claims(platform)), &pembav1.WhoAmIResponse{
 		Name: "oidc:ann", CredentialType: pembav1.WhoAmIResponse_CREDENTIAL_TYPE_ID_TOKEN,
 		Scopes: []string{"check", "read", "write", "schema", "watch", "tenant", "audit"}, Tenants: []string{"shop-*"},
@@ -130,6 +133,7 @@ func TestCallers_WithIDTokens(t *testing.T) {
 			Scopes: []string{"audit"}, ExpireTime: timestamppb.New(tokenEnd)})
 	c.expect("no line", issuer.Token(claims(map[string]any{"groups": []string{"platform2", "Platform"}})), name("CALLER_NOT_ALLOWED"))
 	c.expect("an expired line", issuer.Token(claims(map[string]any{"sub": "eve"})), name("KEY_EXPIRED"))
+
 	for what, change := range map[string]map[string]any{
 		"another audience": {"aud": "search"}, "no audience": {"aud": nil}, "no expiry": {"exp": nil}, "no subject": {"sub": nil},
 		"a long subject": {"sub": strings.Repeat("x", 256)}, "a subject with a line break": {"sub": "ann\nroot"},
@@ -147,6 +151,7 @@ func TestCallers_WithIDTokens(t *testing.T) {
 		}
 		c.expect(what, issuer.Token(given), name("INVALID_ID_TOKEN"))
 	}
+
 	c.expect("a token that another issuer has signed", other.Token(claims(map[string]any{"groups": "platform", "iss": issuer.URL})), name("INVALID_ID_TOKEN"))
 	// {"alg":"none"} and {"alg":"HS256"}
 	for _, head := range []string{"eyJhbGciOiJub25lIn0", "eyJhbGciOiJIUzI1NiJ9"} {

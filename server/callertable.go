@@ -88,6 +88,7 @@ func newCallerTable(lines []callerLine, previous *callerTable) *callerTable {
 	if previous != nil && previous.digest == t.digest {
 		t.since = previous.since
 	}
+
 	before := previous.byID()
 	for i := range lines {
 		l := &lines[i]
@@ -98,6 +99,7 @@ func newCallerTable(lines []callerLine, previous *callerTable) *callerTable {
 				l.privileges = old.privileges
 			}
 		}
+
 		switch l.kind {
 		case guard.CredentialKey:
 			t.hashes = append(t.hashes, hashWords(l.hash))
@@ -164,6 +166,7 @@ func (t *callerTable) restrictedBy(valid []callerLine) []callerLine {
 	for i := range valid {
 		positions[valid[i].id()] = append(positions[valid[i].id()], i)
 	}
+
 	var lines []callerLine
 	added := map[callerID]bool{}
 	// add appends a line unless its caller already has one. It keeps rejected lines only for ID tokens.
@@ -173,6 +176,7 @@ func (t *callerTable) restrictedBy(valid []callerLine) []callerLine {
 			added[l.id()] = true
 		}
 	}
+
 	for _, l := range t.lines {
 		indexes := positions[l.id()]
 		l.isRejected = l.isRejected || len(indexes) == 0
@@ -181,6 +185,7 @@ func (t *callerTable) restrictedBy(valid []callerLine) []callerLine {
 			l.privileges, ok = intersectPrivileges(l.privileges, valid[i].privileges)
 			l.isRejected = l.isRejected || !ok
 		}
+
 		if l.kind == guard.CredentialIDToken && !l.isRejected {
 			for _, earlier := range valid[:indexes[0]] {
 				if earlier.kind == l.kind && !added[earlier.id()] && !includesPrivileges(earlier.privileges, l.privileges) {

@@ -20,6 +20,7 @@ func TestCertificateSet_SeverityFollowsTheEffect(t *testing.T) {
 	const day, year = 24 * time.Hour, 365 * 24 * time.Hour
 	const warning, critical = commitlog.AlarmCredentialExpiring, commitlog.AlarmCertificateExpiryImminent
 	type list = []*x509.Certificate
+
 	now := time.Unix(2e9, 0)
 	keys := map[*x509.Certificate]ed25519.PrivateKey{}
 	issue := func(name string, issuer *x509.Certificate, lifetime, left time.Duration) *x509.Certificate {
@@ -35,10 +36,12 @@ func TestCertificateSet_SeverityFollowsTheEffect(t *testing.T) {
 		keys[c] = key
 		return c
 	}
+
 	good, expired, renewed := issue("good", nil, year, year), issue("old", nil, year, -day), issue("old", nil, year, year)
 	aging, intermediate := issue("aging", nil, year, 29*day), issue("intermediate", good, year, day)
 	leaf := func(lifetime, left time.Duration) list { return list{issue("node", good, lifetime, left)} }
 	leafOf := func(issuer *x509.Certificate) list { return list{issue("node", issuer, year, year)} }
+
 	for name, c := range map[string]struct {
 		chain, cas   list
 		isClientPort bool
@@ -69,10 +72,12 @@ func TestCertificateSet_SeverityFollowsTheEffect(t *testing.T) {
 		for _, ca := range c.cas {
 			file = append(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Raw})...)
 		}
+
 		set := newCertificateSet(&pair, file)
 		if c.isClientPort {
 			set.requireAll()
 		}
+
 		var want []commitlog.Cause
 		if c.want != "" {
 			want = append(want, c.want)

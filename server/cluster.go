@@ -92,12 +92,14 @@ func (c *ClusterConfig) validate(requiresAuth bool) error {
 			tlsFlags++
 		}
 	}
+
 	if c.RaftAddr == "" {
 		if c.AdvertiseAddr != "" || len(c.Join) > 0 || c.JoinTLSCA != "" || c.BootstrapExpect > 0 || c.Nonvoter || c.DeadVoterTimeout != 0 || tlsFlags > 0 {
 			return errors.New("the flags for clusters require --raft-addr, for example 127.0.0.1:7070")
 		}
 		return nil
 	}
+
 	host, err := c.validateAddresses()
 	if err == nil {
 		err = c.validateBootstrap()
@@ -105,6 +107,7 @@ func (c *ClusterConfig) validate(requiresAuth bool) error {
 	if err != nil {
 		return err
 	}
+
 	switch {
 	case c.ElectionTimeout != 0 && (c.ElectionTimeout < minElectionTimeout || c.ElectionTimeout > maxElectionTimeout):
 		return fmt.Errorf("--election-timeout %v: it must be between %v and %v", c.ElectionTimeout, minElectionTimeout, maxElectionTimeout)
@@ -169,6 +172,7 @@ func (s *Server) configureCluster(c *cluster.Config, addr string) error {
 	if config.RaftAddr == "" {
 		return nil
 	}
+
 	c.RaftAddr = config.RaftAddr
 	c.AdvertiseAddr = config.AdvertiseAddr
 	c.InsecureNodes = config.AllowPlaintext
@@ -178,11 +182,13 @@ func (s *Server) configureCluster(c *cluster.Config, addr string) error {
 	c.DeadVoterTimeout = config.DeadVoterTimeout
 	c.HeartbeatTimeout = config.ElectionTimeout // Raft's other timeouts are derived from this one.
 	c.ClientAddr = config.reachableAddr(addr)
+
 	c.Peers = node.New(s.log)
 	c.Discovery = node.NewDiscovery(s.discoveryTLS())
 	if _, err := config.joinCAs(); err != nil {
 		return err
 	}
+
 	if config.TLSCert == "" {
 		return nil
 	}

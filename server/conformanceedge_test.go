@@ -76,6 +76,7 @@ func TestConformance_AnEdgeRespondsLikeANodeOrRefersToTheCluster(t *testing.T) {
 	admin.key = node.keys.of["admin"]
 	admin.fill("default")
 	admin.field("consistencyToken", "SchemaService/WriteSchema", fmt.Sprintf(`{"schema": %q, "constraints": {"singleRelations": ["doc#viewer"]}}`, edgeSchema))
+
 	stores, ctx := fga.NewOpenFGAServiceClient(node.conn), node.as(admin.key)
 	store := harness.Must(stores.CreateStore(ctx, &fga.CreateStoreRequest{Name: "docs"})).GetId()
 	model := &fga.WriteAuthorizationModelRequest{}
@@ -108,6 +109,7 @@ func TestConformance_AnEdgeRespondsLikeANodeOrRefersToTheCluster(t *testing.T) {
 				proto.Merge(request, part)
 			}
 		}
+
 		name := fmt.Sprintf("%s (route: %v)", m.Name, m.IsRoute)
 		got, failed := edge.normalizedResponse(m, "admin", tenant, request)
 		if !m.OnEdge {
@@ -117,9 +119,11 @@ func TestConformance_AnEdgeRespondsLikeANodeOrRefersToTheCluster(t *testing.T) {
 			}
 			continue
 		}
+
 		if m.Kind == guard.KindWrite || m.Scopes&(authz.ScopeWrite|authz.ScopeSchema|authz.ScopeTenant) != 0 {
 			t.Errorf("%s may write, but an edge serves it", name)
 		}
+
 		// The IAM of the node writes in the background, so the tokens can differ.
 		want, _ := node.normalizedResponse(m, "admin", tenant, request)
 		if token.ReplaceAllString(got, "") != token.ReplaceAllString(want, "") && !slices.Contains(describesTheServer, m.Name) {
@@ -130,6 +134,7 @@ func TestConformance_AnEdgeRespondsLikeANodeOrRefersToTheCluster(t *testing.T) {
 		} else if m.Tenant != "" {
 			t.Errorf("%s: both servers fail with %s; add a valid request to queryParts", name, got)
 		}
+
 		if m.Auth != guard.AuthKey {
 			continue
 		}
@@ -141,6 +146,7 @@ func TestConformance_AnEdgeRespondsLikeANodeOrRefersToTheCluster(t *testing.T) {
 			}
 		}
 	}
+
 	if served < 60 {
 		t.Errorf("the edge has answered %d methods and routes, want at least 60", served)
 	}

@@ -20,6 +20,7 @@ func TestConsoleSignIn_ReturnsOnlyTokensOfThisSignIn(t *testing.T) {
 	c := dial(t, node)
 	address := "http://" + node.Addr() + "/console/"
 	const verifier = "verifier"
+
 	// The cases must stay within the rate limit of one address.
 	for _, test := range []struct {
 		name string
@@ -47,6 +48,7 @@ func TestConsoleSignIn_ReturnsOnlyTokensOfThisSignIn(t *testing.T) {
 		if test.field != "" {
 			form.Set(test.field, test.value.(string))
 		}
+
 		provider.SignIn(claims)
 		token, got := redeemCode(t, address+"sign-in", form)
 		if token != "" {
@@ -60,6 +62,7 @@ func TestConsoleSignIn_ReturnsOnlyTokensOfThisSignIn(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", test.name, got, test.want)
 		}
 	}
+
 	if got := slices.Compact(provider.Secrets()); !slices.Equal(got, []string{"open-sesame"}) {
 		t.Errorf("got the secrets %q, want that of the file", got)
 	}

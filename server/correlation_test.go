@@ -126,6 +126,7 @@ func TestCorrelationID_IsReturnedAndLogged(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	decisions := filepath.Join(t.TempDir(), "decisions")
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {
@@ -140,6 +141,7 @@ func TestCorrelationID_IsReturnedAndLogged(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	const (
 		object  = `{"objectType":"doc","objectId":"a"}`
 		subject = `"subject":{"object":{"objectType":"user","objectId":"%s"}}`
@@ -154,6 +156,7 @@ func TestCorrelationID_IsReturnedAndLogged(t *testing.T) {
 		postWithID(t, s, key, "/v1/relationships/write", fmt.Sprintf(write, "bob"), forged),
 		postWithID(t, s, "wrong", "/v1/relationships/write", fmt.Sprintf(write, "eve"), "refused-1"),
 	)
+
 	var checks []string
 	for _, id := range []string{forged, "", strings.Repeat("x", 129), "tab\tinside", "\u202eevil"} {
 		checks = append(checks, postWithID(t, s, key, "/v1/permissions/check", fmt.Sprintf(check, "ann"), id)...)
@@ -161,16 +164,19 @@ func TestCorrelationID_IsReturnedAndLogged(t *testing.T) {
 			t.Errorf("the ID %q: got %q, want it only if it is valid, and otherwise a new one", id, got)
 		}
 	}
+
 	audited := auditedIDs(t, dial(t, s), key, len(changes))
 	if got, want := slices.Sorted(slices.Values(audited)), slices.Sorted(slices.Values(changes)); !slices.Equal(got, want) {
 		t.Errorf("the audit trail: got %q, want %q", got, want)
 	}
+
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	if got := loggedIDs(t, decisions); !slices.Equal(got, checks) {
 		t.Errorf("the decision log: got %q, want %q", got, checks)
 	}
+
 	slow := loggedIDs(t, log.Name())
 	for _, id := range checks {
 		if !slices.Contains(slow, id) {

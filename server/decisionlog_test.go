@@ -26,8 +26,10 @@ func TestDecisionLog_CoversEveryAdapter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	name := filepath.Join(t.TempDir(), "decisions.log")
 	s := open(t, Config{KeysFile: writeFile(t, line), DecisionLog: DecisionLogConfig{File: name}, IAM: IAMConfig{MasterKey: credential.NewMasterKey().Text()}})
+
 	var want []string
 	// post sends a request that adds these lines to the log.
 	post := func(path, body string, lines ...string) (fields map[string]any) {
@@ -44,6 +46,7 @@ func TestDecisionLog_CoversEveryAdapter(t *testing.T) {
 		want = append(want, lines...)
 		return fields
 	}
+
 	const (
 		doc, ann = `{"type":"doc","id":"a"}`, `{"type":"user","id":"ann"}`
 		view     = `"object":` + doc + `,"permission":"view","subject":` + ann
@@ -52,6 +55,7 @@ func TestDecisionLog_CoversEveryAdapter(t *testing.T) {
 	)
 	post("/pemba.v1.SchemaService/WriteSchema", `{"schema":"definition user {}\ncaveat c(n int) { n > 0 }\ndefinition doc { relation view: user | user with c }"}`)
 	post("/pemba.v1.TupleService/Write", `{"updates":[{"operation":"OPERATION_TOUCH","tuple":{"object":`+doc+`,"relation":"view","subject":`+ann+`}}]}`)
+
 	post(native+"Check", `{`+view+`,"context_json":"{\"pin\":\"secret\"}"}`, allowed+" true")
 	post(native+"Check", `{`+view+`,"tenant":"none"}`, "none doc:a view user:ann error TENANT_NOT_FOUND")
 	post(native+"BatchCheck", `{"items":[{`+view+`},{`+strings.Replace(view, "view", "edit", 1)+`}]}`,
@@ -114,6 +118,7 @@ func TestDecisionLog_CoversEveryAdapter(t *testing.T) {
 	if err != nil || strings.Contains(string(text), key) || strings.Contains(string(text), "secret") {
 		t.Errorf("%v:\n%s", err, text)
 	}
+
 	var got []string
 	decisions := map[any]float64{}
 	for line := range strings.Lines(string(text)) {
@@ -121,6 +126,7 @@ func TestDecisionLog_CoversEveryAdapter(t *testing.T) {
 		if err := json.Unmarshal([]byte(line), &fields); err != nil || fields["caller"] != "app" || (fields["trace_id"] != trace && len(got) != len(want)-1) {
 			t.Errorf("%v: %s", err, line)
 		}
+
 		var words []string
 		for _, name := range strings.Fields("tenant openfga_model_id list object permission subject decision error_reason count context_omitted") {
 			if value, ok := fields[name]; ok {
@@ -130,6 +136,7 @@ func TestDecisionLog_CoversEveryAdapter(t *testing.T) {
 		got = append(got, strings.Join(words, " "))
 		decisions[fields["decision"]]++
 	}
+
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}

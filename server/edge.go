@@ -93,6 +93,7 @@ func (c *Config) validateEdge() error {
 	case e.Insecure && e.usesTLS():
 		return errors.New("--follow-insecure allows plaintext, so it excludes --follow-tls, --follow-tls-ca and --follow-tls-client-cert")
 	}
+
 	for _, addr := range e.Follow {
 		host, port, err := net.SplitHostPort(addr)
 		if err != nil || port == "" {
@@ -105,6 +106,7 @@ func (c *Config) validateEdge() error {
 				"use --follow-tls or --follow-tls-ca, or --follow-insecure to allow plaintext", addr)
 		}
 	}
+
 	_, err := e.permissionsByTenant()
 	return err
 }
@@ -114,6 +116,7 @@ func (c *EdgeConfig) permissionsByTenant() (map[string]authz.PermissionSet, erro
 	if len(c.Tenants) == 0 {
 		return nil, errors.New("--follow requires --follow-tenants, for example --follow-tenants default")
 	}
+
 	texts := map[string][]string{}
 	for _, text := range c.Permissions {
 		tenants := c.Tenants
@@ -127,6 +130,7 @@ func (c *EdgeConfig) permissionsByTenant() (map[string]authz.PermissionSet, erro
 			texts[tenant] = append(texts[tenant], text)
 		}
 	}
+
 	sets := map[string]authz.PermissionSet{}
 	for _, tenant := range c.Tenants {
 		if !store.ValidTenant(tenant) || tenantname.Name(tenant).IsReserved() {

@@ -435,16 +435,19 @@ func TestEdge_NeverGuessesTheTenant(t *testing.T) {
 	node.field("consistencyToken", "TenantService/CreateTenant", `{"name": "shop"}`)
 	node.fill("default")
 	node.writeSchema("shop", edgeSchema)
+
 	k := &keys{file: filepath.Join(t.TempDir(), "keys"), of: map[string]string{}}
 	k.add(t, "all", "scopes=check")
 	k.add(t, "shop", "scopes=check", "tenants=shop")
 	k.write(t, "")
+
 	follow := func(keysFile string, tenants ...string) site {
 		c := edgeOf(node.addr)
 		c.KeysFile, c.Edge.Tenants = keysFile, tenants
 		return openEdge(t, c)
 	}
 	sidecar, withKeys := follow("", "default", "shop"), follow(k.file, "default", "shop")
+
 	const evaluation = `{"subject": {"type": "user", "id": "ann"}, "action": {"name": "view"}, "resource": {"type": "doc", "id": "a"}}`
 	const subject = `"permission": "view", "subject": {"object": {"objectType": "user", "objectId": "ann"}}}`
 	requests := map[string]string{
@@ -457,6 +460,7 @@ func TestEdge_NeverGuessesTheTenant(t *testing.T) {
 		"/access/v1/search/action":   evaluation,
 	}
 	grant := regexp.MustCompile(`HAS_PERMISSION|true|"ann"|"a"|"view"`)
+
 	for name, tc := range map[string]struct {
 		edge              site
 		key, header, want string

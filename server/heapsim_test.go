@@ -23,11 +23,13 @@ func TestSim_Heap(t *testing.T) {
 	if !strings.Contains(os.Getenv("GODEBUG"), "gcstoptheworld=1") {
 		t.Skip(`needs GODEBUG=gcstoptheworld=1, which "make sim" sets`)
 	}
+
 	const limit = minBudgetedMemory
 	n := &workNode{conformanceNode: openConformance(t, defaultLimits, func(c *Config) { c.MemoryLimit, c.liveHeap = limit, gc.LiveHeap })}
 	n.names = strings.NewReplacer()
 	n.createTenant("shop")
 	key := n.keys.of["admin"]
+
 	var most int64
 	measure := func() {
 		// Unlike liveHeap, this leaves out the garbage that running requests have allocated since the collection.
@@ -58,6 +60,7 @@ func TestSim_Heap(t *testing.T) {
 	n.newAttacker().flood(listMethod, key, 100, completeAttack(t, list, false))
 	n.newAttacker().flood("pemba.v1.TupleService/Watch", key, 200, completeAttack(t, &pb.WatchRequest{Tenant: "shop"}, false))
 	n.newAttacker().flood(checkMethod, key, 500, attack{data: message(0, 4<<10, make([]byte, 4<<10-1))})
+
 	inputs := workInputs(1)
 	for _, load := range []neighbor{
 		{method: checkMethod, input: `{"tenant":"shop",` + cheapItem + `,"contextJson":` + quoted(`{"a":`+array(5000, "{}")+`}`) + `}`},
@@ -68,6 +71,7 @@ func TestSim_Heap(t *testing.T) {
 		defer f.close()
 		f.send(32)
 	}
+
 	for end := time.Now().Add(10 * time.Second); time.Now().Before(end); <-time.After(100 * time.Millisecond) {
 		measure()
 	}

@@ -41,6 +41,7 @@ func TestMetrics_CountCredentials(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, byKey := range []bool{false, true} {
 		s := open(t, Config{IAM: IAMConfig{MasterKey: credential.NewMasterKey().Text(), MetricsByKey: byKey}})
 		conn, err := grpc.NewClient(s.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -48,6 +49,7 @@ func TestMetrics_CountCredentials(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
+
 		made, err := pb.NewSetupServiceClient(conn).Initialize(t.Context(), &pb.InitializeRequest{PublicKey: public})
 		if err != nil {
 			t.Fatal(err)
@@ -57,6 +59,7 @@ func TestMetrics_CountCredentials(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		token, err := newToken(t.Context(), t, conn, jwt)
 		if err != nil {
 			t.Fatal(err)
@@ -70,6 +73,7 @@ func TestMetrics_CountCredentials(t *testing.T) {
 		if _, err := newToken(t.Context(), t, conn, "wrong"); err == nil {
 			t.Fatal("a wrong assertion is accepted")
 		}
+
 		known, unknown := "", ""
 		if byKey {
 			known = fmt.Sprintf(`,key_id=%q,service_account_id=%q`, made.GetKeyId(), made.GetServiceAccountId())

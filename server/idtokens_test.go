@@ -63,6 +63,7 @@ func TestIDTokens_FollowTheRulesOfTheIAM(t *testing.T) {
 		"oidc:scp=a scopes=read",
 		"oidc:app.scope=a scopes=write",
 	)}))
+
 	type claims = map[string]any
 	const invalid, unlistedCallerError = "INVALID_ID_TOKEN", "CALLER_NOT_ALLOWED"
 	for _, test := range []struct {

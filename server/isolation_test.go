@@ -44,17 +44,20 @@ func TestSim_Isolation(t *testing.T) {
 	if _, duration := harness.Simulation(t); duration == 0 {
 		t.Skip(`runs in "make sim"`)
 	}
+
 	const maxRatio = 3
 	n := openWorkNode(t)
 	n.createTenant("bank")
 	if _, err := n.send(n.keys.of["other"], "/"+writeMethod, n.parse(writeMethod, `{"tenant":"bank","updates":`+array(2000, touchViewers)+`}`)); err != nil {
 		t.Fatal(err)
 	}
+
 	// The honest tenant saturates the node with checks and small writes.
 	honest := []neighbor{
 		{checkMethod, `{"tenant":"shop",` + cheapItem + `}`, 64, shopKeys},
 		{writeMethod, `{"tenant":"shop","updates":` + array(5, touchViewers) + `}`, 16, shopKeys[:1]},
 	}
+
 	inputs := workInputs(1)
 	mediumCheck := `{"tenant":"shop",` + cheapItem + `,"contextJson":` + quoted(`{"a":`+array(5000, "{}")+`}`) + `}`
 	n.crowd()
@@ -63,6 +66,7 @@ func TestSim_Isolation(t *testing.T) {
 	touch := `{"operation":"OPERATION_TOUCH","tuple":{"object":{"type":"crowded","id":"b"},"relation":"r0","subject":{"type":"user","id":"ann"}}}`
 	replace := `{"operation":"OPERATION_REPLACE","tuple":{"object":{"type":"crowded","id":"full"},"relation":"r0","subject":{"type":"user","id":"ann"}}}`
 	guarded := `{"tenant":"scratch","updates":[` + touch + `],"preconditions":` + array(100, absent) + `}`
+
 	attackers := map[string]neighbor{
 		"writes with many preconditions":        {writeMethod, guarded, 64, sharedKeys},
 		"replacements that are refused":         {writeMethod, `{"tenant":"scratch","updates":[` + replace + `]}`, 64, sharedKeys},
@@ -77,6 +81,7 @@ func TestSim_Isolation(t *testing.T) {
 		"reviews":                               {"pemba.v1.ReviewService/Review", inputs["review"][0], 10, shopKeys},
 		"previews of an offboarding":            {"pemba.v1.ReviewService/PreviewOffboarding", inputs["offboarding"][0], 10, shopKeys},
 	}
+
 	if _, err := n.send(n.keys.of["other"], "/"+writeMethod, n.parse(writeMethod, guarded)); err != nil {
 		t.Fatalf("a write with preconditions: got %v, want success", err)
 	}
@@ -84,6 +89,7 @@ func TestSim_Isolation(t *testing.T) {
 	if infoOf(err).GetReason() != "LIMIT_EXCEEDED" {
 		t.Fatalf("a replacement: got %v, want LIMIT_EXCEEDED", err)
 	}
+
 	before := n.latenciesBeside(honest...)
 	t.Logf("beside an honest tenant: %v", before)
 	for _, name := range slices.Sorted(maps.Keys(attackers)) {

@@ -76,6 +76,7 @@ func (f *keysFile) validLines(text string) (lines []callerLine, firstErr error) 
 		if len(fields) == 0 {
 			continue
 		}
+
 		l, err := f.parseLine(fields)
 		if err == nil {
 			if seen[l.id()] {
@@ -88,6 +89,7 @@ func (f *keysFile) validLines(text string) (lines []callerLine, firstErr error) 
 			firstErr = cmp.Or(firstErr, fmt.Errorf("%s:%d: %w", f.name, i+1, err))
 		}
 	}
+
 	switch {
 	case firstErr != nil:
 		// An error in a specific line takes precedence.
@@ -189,6 +191,7 @@ func parsePrivileges(restrictions []string) (*authz.Privileges, error) {
 	if len(restrictions) == 0 {
 		return nil, nil
 	}
+
 	r := &authz.Privileges{Scopes: authz.AllScopes}
 	seen := map[string]bool{}
 	for _, word := range restrictions {
@@ -201,6 +204,7 @@ func parsePrivileges(restrictions []string) (*authz.Privileges, error) {
 			return nil, fmt.Errorf("%s= occurs twice", name)
 		}
 		seen[name] = true
+
 		if err := parseRestriction(r, name, value); err != nil {
 			return nil, fmt.Errorf("%q: %w", word, err)
 		}
@@ -208,6 +212,7 @@ func parsePrivileges(restrictions []string) (*authz.Privileges, error) {
 	if r.Tenants == nil {
 		return r, nil
 	}
+
 	// A caller that is limited to some tenants cannot have cluster-wide scopes. Listing such a scope
 	// explicitly is an error. With "scopes=all", these scopes are silently dropped.
 	if conflicting := r.Scopes & authz.ClusterScopes; conflicting != 0 && r.Scopes != authz.AllScopes {

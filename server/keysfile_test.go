@@ -62,6 +62,7 @@ func TestKeysFile_ABrokenLineIsNamed(t *testing.T) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}
 	}
+
 	for text, want := range map[string]string{"cert:a scopes=all": "keys:1: cert: requires --tls-client-ca",
 		"oidc:a=b scopes=all": "keys:1: oidc: requires --oidc-issuer"} {
 		if _, err := (&keysFile{name: "keys"}).parse([]byte(text), nil); err == nil || !strings.Contains(err.Error(), want) {

@@ -152,6 +152,7 @@ func (s *Server) loadPolicy(ctx context.Context, service *authz.Service) error {
 		return nil
 	}
 	p.isLoadStarted = true
+
 	by := authz.Caller{Name: "pemba serve --load"}
 	tenant := cmp.Or(p.storeID, authz.DefaultTenant)
 	var loaded bool
@@ -163,6 +164,7 @@ func (s *Server) loadPolicy(ctx context.Context, service *authz.Service) error {
 		}
 		return err
 	})
+
 	switch {
 	case err != nil && p.file == "":
 		return fmt.Errorf("create store %s: %w", tenant, err)

@@ -44,12 +44,14 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	if m.guard.Meter != nil {
 		e.requests(m.guard.Meter.Stats())
 	}
+
 	budgets := m.service.Budgets()
 	if queue := m.node.QueueBudget(); queue != nil {
 		budgets = append(budgets, queue)
 	}
 	e.limits(m.guard, budgets)
 	e.heap(m.heap)
+
 	e.counter("pemba_requests_with_ignored_fields_total", "JSON requests to the SpiceDB and OpenFGA APIs in which unknown fields were ignored.",
 		m.guard.RequestsWithIgnoredFields())
 	e.load(m.service.Scheduler().Load())
@@ -57,11 +59,13 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	if dropped := m.server.config.Telemetry.DroppedLogLines; dropped != nil {
 		e.counter("pemba_log_dropped_total", "Log lines dropped because standard error was too slow or could not be written.", dropped())
 	}
+
 	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
 	e.node(m.node.Health(), m.service.Serving(), m.server.config.Version)
 	e.problems(m.problemFinder.problems(context.Background(), m.node.Nodes(context.Background())))
 	m.node.collect(e)
+
 	e.audit(m.node.AuditShortfalls())
 	e.syncs(m.service.OldestSyncs(context.Background()))
 	e.store(m.node.Stats())
@@ -69,8 +73,10 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	if text := m.node.BackupRecord(); text != nil {
 		e.backups(backup.ParseState(text))
 	}
+
 	m.iamLayer.credentials.tokens.Collect(out)
 	m.iamLayer.credentials.authentications.Collect(out)
+
 	if m.server.tls != nil {
 		e.certificates("client", m.server.tls.current().certificates)
 		e.reloadFailed("client_tls", m.server.tls.failed.Load())
@@ -82,6 +88,7 @@ func (m *metricSources) collect(out chan<- prometheus.Metric) {
 	if certificates := m.server.followCertificates.Load(); certificates != nil {
 		e.certificates("follow", certificates)
 	}
+
 	if m.server.callers != nil {
 		e.keys(m.server.callers.table.current())
 		e.reloadFailed("keys", m.server.callers.table.failed.Load())

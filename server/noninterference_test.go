@@ -66,6 +66,7 @@ func observeNode(t *testing.T, issuer string, hasOthers bool) map[string]string 
 		// The issuer adds the routes of the console's sign-in, and the URL adds AuthZEN's metadata routes.
 		c.OIDC, c.PublicURL = OIDCConfig{Issuer: issuer, Audience: "pemba"}, "http://localhost"
 	})
+
 	// disturb gives other tenants the same IDs as the caller has, between the caller's own changes.
 	disturb := func() {
 		if !hasOthers {
@@ -79,6 +80,7 @@ func observeNode(t *testing.T, issuer string, hasOthers bool) map[string]string 
 		}
 		n.createStore()
 	}
+
 	disturb()
 	n.createTenant("mine")
 	store := n.createStore()
@@ -88,6 +90,7 @@ func observeNode(t *testing.T, issuer string, hasOthers bool) map[string]string 
 		disturb()
 	}
 	n.createTenant("last")
+
 	n.keys.add(t, "observer", "scopes=check,read,write,schema,watch,tenant,audit", "tenants=mine,"+store)
 	n.keys.write(t, "")
 	n.Reload()
@@ -103,6 +106,7 @@ func observeNode(t *testing.T, issuer string, hasOthers bool) map[string]string 
 	slices.SortStableFunc(methods, func(a, b guard.Method) int {
 		return cmp.Or(cmp.Compare(callOrder(a), callOrder(b)), cmp.Compare(a.Name, b.Name))
 	})
+
 	seen := map[string]string{}
 	for _, m := range methods {
 		tenants := map[string]string{"its tenant": "mine", "a foreign tenant": "theirs"}
@@ -112,6 +116,7 @@ func observeNode(t *testing.T, issuer string, hasOthers bool) map[string]string 
 		case m.Scopes == authz.ScopeAudit:
 			tenants["all tenants"] = ""
 		}
+
 		for name, tenant := range tenants {
 			read := n.readPages
 			if m.IsRoute {

@@ -32,11 +32,13 @@ func (s *Server) watchFiles(record func(change string)) (stop func()) {
 		s.nodeTLS.check(isPeriodic)
 		s.callers.reload(isPeriodic, record)
 	}
+
 	if s.callers != nil {
 		record(s.callers.table.current().summary())
 	}
 	// The files may have changed while the node was opening its data, which can take long.
 	reload(false)
+
 	j := newJobs()
 	j.start(func(ctx context.Context) {
 		// Use a timer rather than a ticker. A half-written file is given one full interval to be completed,
@@ -110,6 +112,7 @@ func (r *reloader[T]) check(isPeriodic bool) {
 	if r == nil {
 		return
 	}
+
 	contents, err := r.read()
 	switch {
 	case err != nil:
@@ -136,6 +139,7 @@ func (r *reloader[T]) check(isPeriodic bool) {
 			r.log.Info("files were reloaded", "files", r.files)
 		}
 	}
+
 	r.partial = nil
 	r.report(r.parseErr)
 }

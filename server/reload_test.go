@@ -36,6 +36,7 @@ func TestReload_ABrokenKeysFileOnlyRevokesPrivileges(t *testing.T) {
 		"app": "app", "ops": "ops", "billing": "",
 		"intern": idToken(issuer, map[string]any{"groups": []string{"staff", "intern"}}), "staff": idToken(issuer, map[string]any{"groups": "staff"}),
 	}
+
 	for name, test := range map[string]struct {
 		before, after []string
 		// want has an entry for each caller that is accepted. All other callers must be rejected.
@@ -66,6 +67,7 @@ func TestReload_ABrokenKeysFileOnlyRevokesPrivileges(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		admitted := func() (all map[string]string) {
 			for who, token := range tokens {
 				if client, err := c.find(t.Context(), token, who); err == nil {
@@ -78,12 +80,14 @@ func TestReload_ABrokenKeysFileOnlyRevokesPrivileges(t *testing.T) {
 			return all
 		}
 		first := admitted()
+
 		replaceFile(t, file, test.after...)
 		c.table.check(true)
 		c.table.check(true)
 		if diff := cmp.Diff(test.want, admitted()); diff != "" || !c.table.failed.Load() {
 			t.Errorf("%s: failed = %v, %s", name, c.table.failed.Load(), diff)
 		}
+
 		replaceFile(t, file, test.before...)
 		c.table.check(false)
 		if diff := cmp.Diff(first, admitted()); diff != "" || c.table.failed.Load() {
@@ -204,6 +208,7 @@ func TestReload_IsAuditedAndMeasured(t *testing.T) {
 	file := writeFile(t, app+" scopes=check expires-at=2100-01-01", ops, "")
 	s := open(t, Config{KeysFile: file})
 	c, start := dial(t, s), time.Now().Unix()
+
 	trail, err := pembav1.NewAuditServiceClient(c.conn).ReadAuditTrail(c.as("ops"), &pembav1.ReadAuditTrailRequest{Follow: true})
 	if err != nil {
 		t.Fatal(err)
@@ -223,11 +228,13 @@ func TestReload_IsAuditedAndMeasured(t *testing.T) {
 				}
 			}
 		}
+
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Error(diff)
 		}
 	}
 	expect("loaded, lines: 2")
+
 	const failed = `pemba_reload_failed{files="keys"}`
 	series := func(name, key string) string { return fmt.Sprintf("pemba_key_%s_timestamp_seconds{key=%q}", name, key) }
 	m := s.metrics(t)
@@ -240,6 +247,7 @@ func TestReload_IsAuditedAndMeasured(t *testing.T) {
 	s.Reload()
 	expect("changed "+appLabel+" (scopes=check expires-at=2100-01-01T00:00:00Z) to "+appLabel+" (scopes=read)",
 		"added "+nameAndHash("new", "app2")[:12]+" (scopes=all rate-limit=5)", "loaded, lines: 3")
+
 	c.whoami("app")
 	replaceFile(t, file, app+" scopes=read", ops, "new key=pk1_secret")
 	s.Reload()

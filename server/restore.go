@@ -75,6 +75,7 @@ func (c *Config) bootstrapCheck() func(context.Context) error {
 		if c.Backup.To == "" || c.Backup.BootstrapEmpty {
 			return nil
 		}
+
 		storage, err := open()
 		archive := ""
 		if err == nil {
@@ -122,15 +123,18 @@ func (s *Server) restore(ctx context.Context) (err error) {
 			return fmt.Errorf("--restore-identity: %w", err)
 		}
 	}
+
 	location, err := wait.For(ctx, func() (string, error) { return backup.Newest(ctx, c.Restore.From, o) })
 	if err != nil {
 		return fmt.Errorf("--restore-from: %w", err)
 	}
+
 	s.log.Info("restoring a backup because there is no cluster", "archive", location)
 	archive, err := wait.For(ctx, func() (*backup.Archive, error) { return backup.Open(ctx, location, o) })
 	if err != nil {
 		return fmt.Errorf("--restore-from: %w", err)
 	}
+
 	restored, err := restore.CreateDataDir(ctx, archive, c.DataDir, c.NodeID, s.log)
 	if errors.Is(err, backup.ErrEncrypted) {
 		return fmt.Errorf("--restore-from: %w; use --restore-identity", err)
@@ -138,6 +142,7 @@ func (s *Server) restore(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("--restore-from: %w", err)
 	}
+
 	// Free the restored data now, because the node is about to load it again.
 	debug.FreeOSMemory()
 	s.log.Warn("restored a backup as a new cluster; revoke again what was revoked after its time",

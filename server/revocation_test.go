@@ -81,6 +81,7 @@ func TestConformance_DeletingAGrantAlwaysWorks(t *testing.T) {
 	seed, _ := harness.Simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)
 	n := openCustomer(t)
+
 	const concurrent = 40
 	for i := range concurrent {
 		harness.NoError(t, n.write(touch, longID(i), "reader"))
@@ -89,6 +90,7 @@ func TestConformance_DeletingAGrantAlwaysWorks(t *testing.T) {
 		harness.NoError(t, n.write(touch, vault, "reader"))
 	}
 	n.untilFull(func(i int) error { return n.write(touch, longID(1000+i), "reader") })
+
 	methods := n.methods()
 	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(methods), func(i, j int) { methods[i], methods[j] = methods[j], methods[i] })
 	for _, m := range methods {
@@ -99,6 +101,7 @@ func TestConformance_DeletingAGrantAlwaysWorks(t *testing.T) {
 			_, failed = n.call(m, "customer", n.tenant)
 		}
 	}
+
 	if bans := n.untilFull(func(i int) error { return n.write(touch, longID(i), "banned") }); bans < 30 {
 		t.Errorf("got %d bans, want the whole reserve of at least 30", bans)
 	}
@@ -145,6 +148,7 @@ func TestConformance_DeletingAGrantAlwaysWorks(t *testing.T) {
 			t.Errorf("%s: got %v and %v, want success and denied", way.vault, err, response.GetDecision())
 		}
 	}
+
 	if err := n.write(remove, "guarded", "reader", isStored); infoOf(err).GetReason() != "PRECONDITION_FAILED" {
 		t.Errorf("a repeated deletion whose precondition fails: got %v, want PRECONDITION_FAILED", err)
 	}

@@ -25,17 +25,20 @@ func TestLogSlow_CoversEveryAdapter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	conn, err := grpc.NewClient(s.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
 	client := pb.NewPermissionServiceClient(conn)
+
 	readme, ann := &pb.Object{Type: "doc", Id: "readme"}, &pb.Subject{Type: "user", Id: "ann"}
 	query := &pb.CheckRequest{Object: readme, Permission: "viewer", Subject: ann}
 	if _, err := client.Check(t.Context(), query); err != nil {
 		t.Fatal(err)
 	}
+
 	list, err := client.ListObjects(t.Context(), &pb.ListObjectsRequest{Type: "doc", Permission: "viewer", Subject: ann})
 	for err == nil {
 		_, err = list.Recv()
@@ -43,6 +46,7 @@ func TestLogSlow_CoversEveryAdapter(t *testing.T) {
 	if !errors.Is(err, io.EOF) {
 		t.Fatal(err)
 	}
+
 	stream, err := client.StreamCheck(t.Context())
 	if err == nil {
 		err = stream.Send(&pb.StreamCheckRequest{Request: &pb.StreamCheckRequest_Check{Check: query}})
@@ -53,6 +57,7 @@ func TestLogSlow_CoversEveryAdapter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	reply, err := http.Post("http://"+s.Addr()+"/pemba.v1.TupleService/Read", "application/json", strings.NewReader(`{"filter": {"type": "doc"}}`))
 	if err == nil {
 		_, err = io.Copy(io.Discard, reply.Body)
@@ -61,9 +66,11 @@ func TestLogSlow_CoversEveryAdapter(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	worked := map[string]time.Duration{}
 	for lines := json.NewDecoder(&log); lines.More(); {
 		var line struct {
@@ -80,6 +87,7 @@ func TestLogSlow_CoversEveryAdapter(t *testing.T) {
 			}
 		}
 	}
+
 	for _, method := range []string{"PermissionService/Check", "PermissionService/ListObjects", "StreamCheck/Check", "TupleService/Read"} {
 		var found time.Duration
 		for name, n := range worked {

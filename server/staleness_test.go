@@ -40,11 +40,13 @@ func TestMaxStaleness_ResponsesCarryTheirAge(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
+
 	conn, err := grpc.NewClient(first.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
+
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	until := func(what string, met func(context.Context) bool) {
@@ -59,6 +61,7 @@ func TestMaxStaleness_ResponsesCarryTheirAge(t *testing.T) {
 			}
 		}
 	}
+
 	until("there are no two voters", func(ctx context.Context) bool {
 		s, err := pb.NewClusterServiceClient(conn).GetStatus(ctx, &pb.GetStatusRequest{})
 		if err != nil {
@@ -66,6 +69,7 @@ func TestMaxStaleness_ResponsesCarryTheirAge(t *testing.T) {
 		}
 		return len(s.GetMembers()) == 2 && s.GetMembers()[0].GetVoter() && s.GetMembers()[1].GetVoter()
 	})
+
 	const store = "/stores/" + shopID
 	const key = `{"object": "doc:a", "relation": "viewer", "user": "user:ann"}`
 	// On a busy machine, an election can interrupt each step of the setup.
@@ -73,6 +77,7 @@ func TestMaxStaleness_ResponsesCarryTheirAge(t *testing.T) {
 		_, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: shopID, OpenfgaStoreName: "shop"})
 		return err == nil || status.Code(err) == codes.AlreadyExists
 	})
+
 	send := func(path, body string) (isOK, hasAge bool) {
 		t.Helper()
 		verb := http.MethodPost
@@ -83,6 +88,7 @@ func TestMaxStaleness_ResponsesCarryTheirAge(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		request.Header.Set("Content-Type", "application/json")
 		reply, err := http.DefaultClient.Do(request)
 		if err != nil {
@@ -98,10 +104,12 @@ func TestMaxStaleness_ResponsesCarryTheirAge(t *testing.T) {
 			return isOK
 		})
 	}
+
 	const latestCheck = `{"tuple_key": ` + key + `, "consistency": "HIGHER_CONSISTENCY"}`
 	untilServed(store+"/authorization-models", `{"schema_version": "1.1", "type_definitions": [{"type": "user"}, {"type": "doc",
 		"relations": {"viewer": {"this": {}}}, "metadata": {"relations": {"viewer": {"directly_related_user_types": [{"type": "user"}]}}}}]}`)
 	untilServed(store+"/check", latestCheck)
+
 	if err := other.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -131,6 +139,7 @@ func TestMaxStaleness_ResponsesCarryTheirAge(t *testing.T) {
 		if reply, err := client.Check(ctx, query, grpc.Header(&headers)); err != nil || reply.GetDecision() != pb.Decision_DECISION_ALLOWED {
 			t.Fatal(reply, err)
 		}
+
 		told := headers.Get("pemba-data-age")
 		if len(told) == 0 {
 			return false
@@ -140,6 +149,7 @@ func TestMaxStaleness_ResponsesCarryTheirAge(t *testing.T) {
 		}
 		return true
 	})
+
 	reply, err := http.Post("http://"+first.Addr()+"/pemba.v1.PermissionService/Check", "application/json",
 		strings.NewReader(`{"object": {"type": "doc", "id": "readme"}, "permission": "viewer", "subject": {"type": "user", "id": "ann"}}`))
 	if err != nil {
@@ -149,6 +159,7 @@ func TestMaxStaleness_ResponsesCarryTheirAge(t *testing.T) {
 	if age, err := strconv.Atoi(reply.Header.Get("Pemba-Data-Age")); reply.StatusCode != http.StatusOK || err != nil || age <= 10 {
 		t.Errorf("JSON: status %d, header %v", reply.StatusCode, reply.Header)
 	}
+
 	stream, err := client.StreamCheck(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -159,6 +170,7 @@ func TestMaxStaleness_ResponsesCarryTheirAge(t *testing.T) {
 	if response, err := stream.Recv(); err != nil || response.GetError().GetReason() != "NODE_STALE" {
 		t.Errorf("stream: %v, %v", response, err)
 	}
+
 	query.Consistency = &pb.Consistency{Mode: &pb.Consistency_Latest{}}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()

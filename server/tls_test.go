@@ -41,6 +41,7 @@ func TestTLS_FollowsItsFilesAndKeepsThemWhenTheyBreak(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	listener, err := tls.Listen("tcp", "127.0.0.1:0", tlsConfig(f))
 	if err != nil {
 		t.Fatal(err)
@@ -59,6 +60,7 @@ func TestTLS_FollowsItsFilesAndKeepsThemWhenTheyBreak(t *testing.T) {
 			}()
 		}
 	}()
+
 	read := func(file string) []byte {
 		t.Helper()
 		data, err := os.ReadFile(file)
@@ -72,6 +74,7 @@ func TestTLS_FollowsItsFilesAndKeepsThemWhenTheyBreak(t *testing.T) {
 		t.Fatal(err)
 	}
 	client := &tls.Config{RootCAs: pool, NextProtos: []string{"h2"}}
+
 	expect := func(when string, serial int64, logged int) {
 		t.Helper()
 		f.check(true)
@@ -84,6 +87,7 @@ func TestTLS_FollowsItsFilesAndKeepsThemWhenTheyBreak(t *testing.T) {
 		}
 	}
 	expect("at first", 2, 0)
+
 	old := read(key)
 	ca.Issue("server", 3)
 	renewed := read(key)
@@ -91,16 +95,19 @@ func TestTLS_FollowsItsFilesAndKeepsThemWhenTheyBreak(t *testing.T) {
 		t.Fatal(err)
 	}
 	expect("with the old key", 2, 1)
+
 	if err := os.WriteFile(key, renewed, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	expect("renewed", 3, 1)
+
 	harness.WriteFile(t, cert, "nonsense")
 	expect("overwritten", 3, 2)
 	if err := os.Remove(cert); err != nil {
 		t.Fatal(err)
 	}
 	expect("removed", 3, 3)
+
 	ca.Issue("server", 4)
 	expect("renewed again", 4, 3)
 }

@@ -89,6 +89,7 @@ func workInputs(bulk int) map[string][]string {
 		fgaKey      = `{"user":"user:ann","relation":"viewer","object":"doc:a"}`
 		zenQuery    = `"subject":{"type":"user","id":"ann"},"action":{"name":"viewer"},"resource":{"type":"doc","id":"a"}`
 	)
+
 	var (
 		salt  = `"contextJson":"{\"salt\":1}"`
 		heavy = `{"object":{"type":"doc","id":"c#"},"relation":"viewer","subject":` + ann +
@@ -109,6 +110,7 @@ func workInputs(bulk int) map[string][]string {
 		this     = `"r#":{"this":{}}`
 		accepts  = `"r#":{"directly_related_user_types":` + array(90, `{"type":"t#"}`) + `}`
 	)
+
 	return map[string][]string{
 		"check":        {`{` + query + `}`},
 		"explain":      {`{"check":{` + query + `},"includeRemedies":true,"includeSufficientTuples":true}`},

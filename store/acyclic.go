@@ -99,6 +99,7 @@ func (a *ancestry[K]) follow(object, subject K) (followed int, code Code) {
 	if a.known == nil || len(a.known) > maxAncestors {
 		a.known = map[K]*ancestor[K]{}
 	}
+
 	a.searches++
 	a.stack = append(a.stack[:0], a.ancestorOf(subject))
 	for len(a.stack) > 0 {
@@ -234,6 +235,7 @@ func (v View) checkAcyclic(updates []Update, pause func() error) (index int, cod
 		err = cmp.Or(err, scanErr)
 		return t.Subject.Object()
 	}
+
 	h := NewHierarchy(v.SingleRelations(), stored)
 	for i := range updates {
 		if u := &updates[i]; u.Op == OpDelete {
@@ -242,6 +244,7 @@ func (v View) checkAcyclic(updates []Update, pause func() error) (index int, cod
 			h.Put(u.Tuple)
 		}
 	}
+
 	for i := range updates {
 		u := &updates[i]
 		if u.Op == OpDelete || !h.covers(u.Tuple) || stored(u.Tuple.Object, u.Tuple.Relation) == u.Tuple.Subject.Object() {
@@ -299,12 +302,14 @@ func (s *cycleSearch) from(object ObjectID) (found tuple.Tuple, isFound bool, er
 		if err := pauseAt(s.steps, s.pause); err != nil {
 			return found, false, err
 		}
+
 		top := s.stack[len(s.stack)-1]
 		if s.entered.has(top) {
 			s.left.add(top)
 			s.stack = s.stack[:len(s.stack)-1]
 			continue
 		}
+
 		s.entered.add(top)
 		sym, _ := g.objectName(top)
 		typ := g.syms.Name(sym)
@@ -466,12 +471,14 @@ func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
 	if len(single) == 0 || !single.HasAcyclic() {
 		return Outcome{}
 	}
+
 	// Skip the check for replicas and restores. They receive the tuples in different batches than the
 	// original writes used, so they could exceed a limit on valid data. A restore is instead verified with
 	// NotAcyclic at the end.
 	if a.store.opts.IsReplica || tenantname.Name(c.Tenant).IsRestoring() {
 		return Outcome{}
 	}
+
 	type newTuple struct {
 		index           int
 		object, subject ObjectID
@@ -485,6 +492,7 @@ func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
 		if u.Tuple.Subject.Relation != "" || relation < 0 {
 			continue
 		}
+
 		key, subject := objectRelation{h.idOf(u.Tuple.Object), uint32(relation)}, h.idOf(u.Tuple.Subject.Object())
 		isStored := h.stored(typ, key) == subject
 		_, isChanged := h.changed[key]
@@ -496,6 +504,7 @@ func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
 			added = append(added, newTuple{i, key.object, subject})
 		}
 	}
+
 	maxLookups := min(freeFollowedObjects+followedPerTuple*len(added), MaxFollowedObjects)
 	for _, t := range added {
 		_, code := h.follow(t.object, t.subject)

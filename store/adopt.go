@@ -9,20 +9,24 @@ func (s *Store) Adopt(from *Store) (isRewound bool) {
 	if from.Symbols() != s.Symbols() {
 		panic("store: Adopt needs a store with the same symbols")
 	}
+
 	from.writeMu.Lock()
 	defer from.writeMu.Unlock()
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
+
 	s.requests = from.requests
 	// Stop the other store's background compactions, because they use that store's lock. s resumes them when
 	// its horizon rises.
 	from.reclaiming = nil
+
 	old, next := s.state.Load(), *from.state.Load()
 	next.rewinds = old.rewinds
 	isRewound = old.incarnation != 0 && !from.Contains(old.clusterDigest, old.incarnation, old.revision)
 	if isRewound {
 		next.rewinds++
 	}
+
 	s.resetTenants(&next)
 	s.publish(&next, nil)
 	return isRewound

@@ -60,9 +60,11 @@ func (a *arena) add(head uint32, s string) textRef {
 	if len(s) > maxText {
 		panic(fmt.Sprintf("store: a string of %d bytes", len(s)))
 	}
+
 	var front [2 * binary.MaxVarintLen32]byte
 	f := binary.AppendUvarint(binary.AppendUvarint(front[:0], uint64(head)), uint64(len(s)))
 	need := uint64(len(f)+len(s)+textUnit-1) / textUnit
+
 	t := textRef(a.used + 1)
 	chunk, unit, units := t.locate()
 	for unit+need > units {
@@ -72,6 +74,7 @@ func (a *arena) add(head uint32, s string) textRef {
 	if t>>textBits != 0 {
 		panic("store: the string arena is full")
 	}
+
 	b := a.chunk(chunk, int(units*textUnit))[unit*textUnit:]
 	copy(b[copy(b, f):], s)
 	a.used = uint64(t) + need - 1

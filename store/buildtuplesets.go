@@ -73,6 +73,7 @@ func (b *builder) work() {
 		if from == to {
 			return
 		}
+
 		// Divide the entries slice into one segment per page. Each element of ends initially holds the start
 		// of its segment. The distribute call advances it to the end.
 		ends := make([]int, to-from)
@@ -83,6 +84,7 @@ func (b *builder) work() {
 		}
 		entries = slices.Grow(entries[:0], n)[:n]
 		b.distribute(entries, ends, from)
+
 		start := 0
 		for i, end := range ends {
 			sorted = sortEntries(entries[start:end], sorted)
@@ -139,16 +141,20 @@ func sortEntries(entries, sorted []tupleSetEntry) []tupleSetEntry {
 	for i := range entries {
 		ends[entries[i].owner&(pageObjects-1)]++
 	}
+
+	// Turn each owner's count into the start of its segment. Copying the entries advances it to the end.
 	n := 0
 	for i := range ends {
 		ends[i], n = n, n+ends[i]
 	}
+
 	sorted = slices.Grow(sorted[:0], n)[:n]
 	for i := range entries {
 		end := &ends[entries[i].owner&(pageObjects-1)]
 		sorted[*end] = entries[i]
 		*end++
 	}
+
 	start := 0
 	for _, end := range ends {
 		if end-start > 1 {
@@ -222,6 +228,7 @@ func (b *builder) buildObject(p *page, entries []tupleSetEntry) error {
 	for range runs(entries, sameTupleSet) {
 		sets++
 	}
+
 	r := p.headers[at : at+headerWords]
 	block := 0
 	if sets > headerTupleSets {
@@ -229,6 +236,7 @@ func (b *builder) buildObject(p *page, entries []tupleSetEntry) error {
 		p.body[block] = uint64(sets)
 		r[wordSecond] = blockOf(block, sets)
 	}
+
 	for set := range runs(entries, sameTupleSet) {
 		value, err := b.buildTupleSet(p, set)
 		if err != nil {
@@ -258,11 +266,13 @@ func (b *builder) buildTupleSet(p *page, set []tupleSetEntry) (value uint64, err
 	if len(set) > maxListed {
 		return b.buildBigTupleSet(set), nil
 	}
+
 	list := p.alloc(1 + len(set))
 	words := p.body[list+1 : list+1+len(set)]
 	for i := range set {
 		words[i] = uint64(set[i].posting)
 	}
+
 	var counters uint32
 	if len(set) >= smallTupleSet {
 		b.mu.Lock()

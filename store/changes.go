@@ -192,6 +192,7 @@ func (g *generation) changesBetween(after, until uint64, maxCount int, isShared 
 	if after < l.floor {
 		return nil, false, false
 	}
+
 	// Merge the creations (index i) and the other changes (index j) by revision.
 	i := l.creations.search(func(s creation) bool { return s.rev > after })
 	j := l.changes.search(func(c change) bool { return c.rev > after })
@@ -203,6 +204,7 @@ func (g *generation) changesBetween(after, until uint64, maxCount int, isShared 
 		if n >= maxCount {
 			return out, true, true
 		}
+
 		c := revChanges{rev: rev, first: 1}
 		if l.revAt(i) == rev {
 			c.first, c.last = l.creations.at(i).first, g.versions.len()
@@ -211,6 +213,7 @@ func (g *generation) changesBetween(after, until uint64, maxCount int, isShared 
 				c.last = l.creations.at(i).first - 1
 			}
 		}
+
 		if isShared && l.changeRevAt(j+minSharedChanges-1) == rev {
 			c.decoded = g.decoded.find(rev)
 		}
@@ -222,6 +225,7 @@ func (g *generation) changesBetween(after, until uint64, maxCount int, isShared 
 		for ; l.changeRevAt(j) == rev; j++ {
 			c.changes = append(c.changes, l.changes.at(j))
 		}
+
 		out = append(out, c)
 		n += c.len()
 	}

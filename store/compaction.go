@@ -124,8 +124,10 @@ func (h *compaction) finish(horizon uint64) *generation {
 func (h *compaction) copyVersion(horizon uint64) {
 	ref, copied := h.versions.next()
 	defer h.versions.publish()
+
 	ver := h.from.versions.at(ref)
 	meta := h.from.meta(ver)
+
 	// Grow the object map before skipping a dead version. This spreads the growth over many steps, and keeps
 	// each step short.
 	for h.objects.len() < uint32(max(ver.object, ver.subject)) {
@@ -135,6 +137,7 @@ func (h *compaction) copyVersion(horizon uint64) {
 	if hasEnded(meta, horizon) {
 		return
 	}
+
 	v := versionData{object: h.copyObject(ver.object), subject: h.copyObject(ver.subject), shape: ver.shape, expires: meta.expires}
 	caveat, context := h.from.caveat(meta.caveat)
 	v.caveat = h.to.internCaveat(caveat, context)
@@ -142,6 +145,7 @@ func (h *compaction) copyVersion(horizon uint64) {
 	if created := h.createdAt(ref); created > horizon {
 		v.created = created
 	}
+
 	*copied = h.to.load(v, h.copiedOlder(&v, meta), meta.deleted.Load())
 	h.to.chargeVersion(*copied, h.from.owners.ownerOf(ref))
 	h.to.timeline.noteVersion(*copied, h.from.timeline.hourOf(ref))

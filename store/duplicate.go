@@ -22,6 +22,7 @@ func FirstDuplicate(updates []Update) (index, earlier int, ok bool) {
 		}
 		return 0, 0, false
 	}
+
 	s := keySets.Get().(*keySet)
 	defer keySets.Put(s)
 	s.reset(len(updates))

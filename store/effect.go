@@ -67,6 +67,7 @@ func (a *applier) report(i int, c *Command, out Outcome) {
 	if a.effects == nil {
 		return
 	}
+
 	e := a.effects
 	if out.Code == OK && !out.Replayed {
 		a.store.onEffect(&Effect{
@@ -79,6 +80,7 @@ func (a *applier) report(i int, c *Command, out Outcome) {
 			Written:     e.written,
 		})
 	}
+
 	clear(e.deleted)
 	clear(e.written)
 	e.deleted, e.written = e.deleted[:0], e.written[:0]

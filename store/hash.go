@@ -47,6 +47,7 @@ func (c *Capture) hash(pacer *pace.Pacer) [32]byte {
 func (c *Capture) hashTenant(h *hashSum, ts captured) {
 	h.add(hashTenant, ts.header())
 	tenant := appendString(nil, ts.info.Name)
+
 	view := View{g: ts.gen, rev: c.state.revision}
 	for ref := uint32(1); ref <= ts.versions; ref++ {
 		h.pacer.Step(stepsPerElement)
@@ -54,6 +55,7 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		if !keep {
 			continue
 		}
+
 		b := append(h.scratch(), tenant...)
 		b = appendTuple(b, view.Tuple(ts.gen.value(ts.gen.versions.at(ref))))
 		b = appendString(b, ts.gen.syms.Name(ts.gen.owners.ownerOf(ref)))
@@ -63,6 +65,7 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		}
 		h.add(hashVersion, binary.AppendUvarint(b, deleted))
 	}
+
 	for i := 0; i < ts.timeline.seconds.n; i++ {
 		h.pacer.Step(stepsPerElement)
 		m := ts.timeline.seconds.at(i)
@@ -70,6 +73,7 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		b = binary.AppendUvarint(b, m.rev)
 		h.add(hashSecond, binary.AppendVarint(b, m.second))
 	}
+
 	for v := range ts.gen.records.retainedUnordered(ts.records, c.state.horizon, h.pacer) {
 		b := append(h.scratch(), tenant...)
 		b = appendString(b, v.key)
@@ -78,6 +82,7 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		b = appendString(b, ts.gen.syms.Name(v.owner))
 		h.add(hashRecord, binary.AppendUvarint(b, v.created))
 	}
+
 	for _, group := range ts.requests {
 		for i := 0; i < len(group); i++ {
 			h.pacer.Step(stepsPerElement)

@@ -74,6 +74,7 @@ func (s *Store) horizonStep(goal uint64, maxCount int) uint64 {
 			logs = append(logs, log)
 		}
 	}
+
 	for goal > horizon+1 {
 		n := 0
 		for _, l := range logs {

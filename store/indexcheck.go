@@ -27,6 +27,7 @@ func (c *Capture) VerifiedHash(ctx context.Context) (sum [32]byte, err error) {
 	if c.IsDropped() {
 		return sum, ErrDropped
 	}
+
 	// A corrupt reference causes an index-out-of-range panic, and a corrupt pointer causes a memory fault.
 	// Turn both into errors.
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
@@ -35,6 +36,7 @@ func (c *Capture) VerifiedHash(ctx context.Context) (sum [32]byte, err error) {
 			err = fmt.Errorf("%w: %v", ErrCorrupt, r)
 		}
 	}()
+
 	pause := func() error { return cmp.Or(c.pause(), context.Cause(ctx)) }
 	err = pace.Run(pause, func(pacer *pace.Pacer) error {
 		// The verification comes first, because the hash relies on valid links and lengths.
@@ -76,12 +78,14 @@ func (y *Symbols) verify(pacer *pace.Pacer) error {
 	y.mu.RLock()
 	names, shapes := maps.Clone(y.names), maps.Clone(y.shapes)
 	y.mu.RUnlock()
+
 	for name, id := range names {
 		pacer.Step(stepsPerElement)
 		if !hasValidLength(name) || y.Name(id) != name || y.Lookup(name) != id || y.allNames.number(name) != uint32(id) {
 			return fmt.Errorf("symbol %d is not found by its name", id)
 		}
 	}
+
 	for shape, id := range shapes {
 		pacer.Step(stepsPerElement)
 		if y.Shape(id) != shape || y.LookupShape(shape) != id || y.allShapes.number(shape) != uint32(id) {
@@ -185,6 +189,7 @@ func (x *indexCheck) checkTupleSetsOf(obj ObjectID) (total int, err error) {
 		inSecond, secondErr := x.checkTupleSet(obj, p, tupleSetKey(keys>>32), second)
 		return inFirst + inSecond, errors.Join(firstErr, secondErr)
 	}
+
 	block := uint64(uint32(second))
 	keys, values, sets := p.blockAt(block)
 	if capacity := uint32(load(&p.body[block])); sets > capacity {
@@ -207,6 +212,7 @@ func (x *indexCheck) checkTupleSet(obj ObjectID, p *page, key tupleSetKey, value
 	if key == 0 {
 		return 0, nil
 	}
+
 	g := x.gen
 	set := g.postings(p, value)
 	last := uint32(0)
@@ -227,6 +233,7 @@ func (x *indexCheck) checkTupleSet(obj ObjectID, p *page, key tupleSetKey, value
 	if n == 0 {
 		return 0, nil
 	}
+
 	found := g.tupleSet(obj, key)
 	if found.n < set.n || found.at(0).ref() != set.at(0).ref() || !g.mask(obj, key.dir()).Has(key.shape()) {
 		return 0, fmt.Errorf("row %d is not found by its key", key)
@@ -264,6 +271,7 @@ func (x *indexCheck) checkChains() error {
 		if !reached.has(ref) && x.newestCaptured(ver) != ref {
 			return fmt.Errorf("tuple version %d is not found by its key", ref)
 		}
+
 		older := g.meta(ver).older
 		if older == 0 {
 			continue
@@ -271,6 +279,7 @@ func (x *indexCheck) checkChains() error {
 		if older >= ref {
 			return fmt.Errorf("tuple version %d comes before version %d", ref, older)
 		}
+
 		o := g.versions.at(older)
 		isSameTuple := o.object == ver.object && o.shape == ver.shape && o.subject == ver.subject
 		if !isSameTuple || !g.hasEndedBy(o, x.capture.state.revision) {
@@ -314,6 +323,7 @@ func (x *indexCheck) checkChanges() error {
 	if ok && limit != x.versions {
 		return fmt.Errorf("a view ends with tuple version %d, not %d", limit, x.versions)
 	}
+
 	var live int64
 	deletions := 0
 	for ref := uint32(1); ref <= x.versions; ref++ {
@@ -327,12 +337,14 @@ func (x *indexCheck) checkChanges() error {
 		default:
 			deletions++
 		}
+
 		changed := max(created, deleted)
 		stat := g.stat(g.versions.at(ref).shape)
 		if stat == nil || stat.changed.Load() < changed || g.changed.Load() < changed {
 			return fmt.Errorf("the change of tuple version %d at revision %d is not noted for its shape", ref, changed)
 		}
 	}
+
 	if live != x.tuples {
 		return fmt.Errorf("%d tuples are live, but %d are counted", live, x.tuples)
 	}
@@ -353,11 +365,13 @@ func (x *indexCheck) checkDeletions(want int) error {
 			// The horizon has risen since the capture, and the rest of the log is gone.
 			return nil
 		}
+
 		for _, rc := range batch {
 			if rc.rev <= after {
 				return fmt.Errorf("revision %d follows %d in the change log", rc.rev, after)
 			}
 			after = rc.rev
+
 			for _, c := range rc.changes {
 				if c.kind != changeDelete {
 					continue
@@ -370,6 +384,7 @@ func (x *indexCheck) checkDeletions(want int) error {
 			}
 		}
 	}
+
 	if got != want {
 		return fmt.Errorf("the change log lists %d deletions, not %d", got, want)
 	}
@@ -391,6 +406,7 @@ func (x *indexCheck) checkRecords() error {
 		if !reached.has(ref) && x.firstCaptured(records.newest(v.key), x.records, olderOf) != ref {
 			return fmt.Errorf("record version %d is not found by its key", ref)
 		}
+
 		if v.older == 0 {
 			continue
 		}

@@ -105,12 +105,15 @@ func (g *generation) indexVersion(ref uint32, counters [2]uint32, rev uint64) {
 			g.indexPosting(ref, &set, dir, isOverflow[dir])
 		}
 	}
+
 	if isOverflow[forward] {
 		g.indexChange(ver.object, ver.shape, rev)
 	}
 	if isOverflow[forward] && isOverflow[reverse] {
 		g.indexPair(ref)
 	}
+
+	// Expiring tuples are indexed by run, and only once the run is complete.
 	meta := g.meta(ver)
 	run := (ref - 1) / runLen
 	switch isDeleted := meta.deleted.Load() != 0; {
@@ -225,6 +228,7 @@ func (g *generation) indexRun(run uint32) {
 		if expires == 0 {
 			continue
 		}
+
 		i := slices.Index(shapes, ver.shape)
 		if i < 0 {
 			i = len(shapes)
@@ -232,6 +236,7 @@ func (g *generation) indexRun(run uint32) {
 		}
 		untils[i] = max(untils[i], expires)
 	}
+
 	for i, shape := range shapes {
 		g.indexShape(shape, run+1, untils[i])
 	}
@@ -264,11 +269,13 @@ func (g *generation) indexTupleSet(obj ObjectID, key tupleSetKey, set postings, 
 	for segment := range segments {
 		g.indexSegment(&set, key.dir(), isOverflow, segment)
 	}
+
 	if !isOverflow || key.dir() == reverse {
 		return
 	}
 	c, _ := g.tupleSetCounters(obj, key)
 	g.indexChange(obj, key.shape(), c.changed)
+
 	for i := range set.n {
 		p, at := g.objects.at(set.at(i).other())
 		if p.isOverflow(at, keyOf(key.shape(), reverse)) {

@@ -140,6 +140,7 @@ func (s *liveSearch) eachOf(obj ObjectID, dir direction, yield func(ref uint32) 
 		if !s.eachInSegment(&set, set.n/segmentLen, yield) {
 			return false
 		}
+
 		prefix := []uint32{uint32(keyLongTupleSet), uint32(obj), uint32(key)}
 		return set.n < segmentLen || g.live.each(prefix, s.after, func(n *treeNode) bool {
 			return s.eachInSegment(&set, int32(n.key[len(prefix)]), yield)
@@ -148,6 +149,7 @@ func (s *liveSearch) eachOf(obj ObjectID, dir direction, yield func(ref uint32) 
 	if !more || !g.hasOverflow(obj) {
 		return more
 	}
+
 	return s.eachKey(tupleSetOrders[dir], func(first uint32) bool {
 		set := g.tupleSet(g.versions.at(first).tupleSet(dir))
 		return s.eachInSegment(&set, set.indexOf(first)/segmentLen, yield)

@@ -60,6 +60,7 @@ func (t *maxTree) setIn(ref uint32, key *treeKey, value int64) uint32 {
 	if ref == 0 {
 		return t.add(key, value)
 	}
+
 	t.steps++
 	n := t.nodes.at(ref)
 	order := slices.Compare(key[:], n.key[:])
@@ -71,12 +72,14 @@ func (t *maxTree) setIn(ref uint32, key *treeKey, value int64) uint32 {
 		t.update(n)
 		return ref
 	}
+
 	side := left
 	if order > 0 {
 		side = right
 	}
 	before := t.maxOf(n.children[side])
 	child := t.setIn(n.children[side], key, value)
+
 	if child == n.children[side] || child == 0 || priority(child) <= priority(ref) {
 		n.children[side] = child
 		after := t.maxOf(child)
@@ -88,6 +91,7 @@ func (t *maxTree) setIn(ref uint32, key *treeKey, value int64) uint32 {
 		}
 		return ref
 	}
+
 	// Rotate the new child above n.
 	top := t.nodes.at(child)
 	n.children[side] = top.children[1-side]

@@ -35,17 +35,20 @@ func newNumbering[K comparable]() *numbering[K] {
 func (t *numbering[K]) acquire(key K) uint32 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	number, isKnown := t.numbers[key]
 	if isKnown {
 		t.entries[number].holders++
 		return number
 	}
+
 	for t.firstFree < len(t.entries) && t.entries[t.firstFree].holders > 0 {
 		t.firstFree++
 	}
 	if t.firstFree == len(t.entries) {
 		t.entries = append(t.entries, numberedKey[K]{})
 	}
+
 	number = uint32(t.firstFree)
 	t.entries[number] = numberedKey[K]{key: key, holders: 1}
 	t.numbers[key] = number

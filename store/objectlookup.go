@@ -59,19 +59,23 @@ func (g *generation) findBatch(keys []ObjectKey, out []ObjectID) {
 			g.seek(&keys[i])
 		}
 	}
+
 	for i := range keys {
 		out[i] = ObjectID(keys[i].probe.next())
 		g.prefetch(out[i])
 	}
+
 	for i := range keys {
 		keys[i].neighbor = 0
 		if out[i] != 0 {
 			g.prefetchCandidate(out[i], &keys[i])
 		}
 	}
+
 	for i := range keys {
 		g.prefetchTupleSets(keys[i].neighbor)
 	}
+
 	for i := range keys {
 		out[i] = g.compareName(&keys[i], out[i])
 		// The probe has advanced, so another lookup of this key must start with a new probe.

@@ -27,12 +27,14 @@ func (v View) Objects(types []Sym, pause func() error, yield func(typ int, obj O
 			sides[id][1] = -1
 		}
 	}
+
 	// seen is a bit set of the objects that have been reported.
 	seen := make([]uint64, v.g.objects.len()/64+1)
 	for ref := uint32(1); ref <= v.limit; ref++ {
 		if err := pauseAt(ref, pause); err != nil {
 			return err
 		}
+
 		ver := v.g.versions.at(ref)
 		if int(ver.shape) >= len(sides) || v.g.hasEndedBy(ver, v.rev) {
 			continue

@@ -26,6 +26,7 @@ func TestOwnerSize_SurvivesCompactionsAndRestores(t *testing.T) {
 			s.apply(c)
 		}
 	}
+
 	applyAll(Command{Kind: KindInit, ClusterID: "c", Tenant: "default", Actor: "root"})
 	for step := range 600 {
 		c := write(t, []Op{OpTouch, OpDelete}[rng.IntN(2)], fmt.Sprintf("doc:%d#viewer@user:ann", rng.IntN(20)))
@@ -35,6 +36,7 @@ func TestOwnerSize_SurvivesCompactionsAndRestores(t *testing.T) {
 			c.Records[0].Value, c.Records[0].Delete = nil, true
 		}
 		applyAll(c)
+
 		if step%7 == 6 {
 			applyAll(Command{Kind: KindHorizon, Horizon: plain.Revision() - uint64(rng.IntN(5))})
 		}
@@ -45,6 +47,7 @@ func TestOwnerSize_SurvivesCompactionsAndRestores(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		for name, s := range map[string]sizedStore{"compacted": compacted, "restored": restored} {
 			owner := work.Organization(owners[step%2])
 			if got, want := s.OwnerSize("default", owner), plain.OwnerSize("default", owner); got != want || (step > 20 && want == 0) {
@@ -52,18 +55,21 @@ func TestOwnerSize_SurvivesCompactionsAndRestores(t *testing.T) {
 			}
 		}
 	}
+
 	_, want := plain.Hash()
 	for _, s := range []sizedStore{compacted, restored} {
 		if _, got := s.Hash(); got != want {
 			t.Errorf("seed %d: got the hash %x, want %x", seed, got, want)
 		}
 	}
+
 	for i := range 20 {
 		c := write(t, OpDelete, fmt.Sprintf("doc:%d#viewer@user:ann", i))
 		c.Records = []RecordUpdate{{Key: fmt.Sprint(i), Delete: true}}
 		applyAll(c)
 	}
 	applyAll(Command{Kind: KindHorizon, Horizon: plain.Revision()})
+
 	for _, s := range []sizedStore{plain, compacted, restored} {
 		for _, id := range owners[:2] {
 			if got := s.OwnerSize("default", work.Organization(id)); got != 0 {

@@ -69,12 +69,14 @@ func (p *page) addTupleSet(at int, key tupleSetKey, value uint64) (missing int) 
 		if block == 0 {
 			return blockWords(capacity)
 		}
+
 		p.body[block] = capacity
 		p.putInBlock(block, tupleSetKey(keys), r[wordFirst])
 		p.putInBlock(block, tupleSetKey(keys>>32), second)
 		p.putInBlock(block, key, value)
 		store(&r[wordSecond], blockOf(block, capacity))
 	}
+
 	if missing == 0 {
 		store(&r[wordName], r[wordName]|key.bit())
 	}
@@ -90,11 +92,13 @@ func (p *page) addToBlock(r []uint64, key tupleSetKey, value uint64) (missing in
 		p.putInBlock(old, key, value)
 		return 0
 	}
+
 	bigger := capacity + capacity/2 + 1
 	block := p.alloc(blockWords(bigger))
 	if block == 0 {
 		return blockWords(bigger)
 	}
+
 	from, to := p.body[old:old+blockWords(capacity)], p.body[block:block+blockWords(bigger)]
 	copy(to, from[:valuesAt(uint64(capacity))])
 	copy(to[valuesAt(uint64(bigger)):], from[valuesAt(uint64(capacity)):][:capacity])
@@ -102,6 +106,7 @@ func (p *page) addToBlock(r []uint64, key tupleSetKey, value uint64) (missing in
 	for i := 0; bigger > maxSearchedTupleSets && i < capacity; i++ {
 		p.putInIndex(block, tupleSetKey(to[blockHead+i/2]>>(32*(i&1))), i)
 	}
+
 	p.putInBlock(block, key, value)
 	store(&r[wordSecond], blockOf(block, bigger))
 	p.garbage += blockWords(capacity)
@@ -165,6 +170,7 @@ func (p *page) appendTo(value *uint64, x posting) (missing int) {
 		store(value, isList|uint64(list))
 		return 0
 	}
+
 	list := int(uint32(*value))
 	h := listHead(p.body[list])
 	n := h.len()
@@ -173,6 +179,7 @@ func (p *page) appendTo(value *uint64, x posting) (missing int) {
 		store(&p.body[list], uint64(headOf(h.counters(), h.capacity(), n+1)))
 		return 0
 	}
+
 	// The list is full, so copy it into a larger one. The old list stays in place as garbage, because readers
 	// may still be using it.
 	capacity := min(n+n/2+1, maxListed)
@@ -180,6 +187,7 @@ func (p *page) appendTo(value *uint64, x posting) (missing int) {
 	if newList == 0 {
 		return 1 + capacity
 	}
+
 	copy(p.body[newList+1:], p.body[list+1:list+1+n])
 	p.body[newList+1+n] = uint64(x)
 	p.body[newList] = uint64(headOf(h.counters(), capacity, n+1))

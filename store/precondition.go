@@ -15,6 +15,7 @@ func (a *applier) preconditions(g *generation, c *Command) Outcome {
 	if out := a.verifyFacts(g, c); out.Code != OK {
 		return out
 	}
+
 	updates := updateChanges{g: g, updates: c.Updates}
 	for i := range c.Preconditions {
 		p := &c.Preconditions[i]
@@ -22,6 +23,7 @@ func (a *applier) preconditions(g *generation, c *Command) Outcome {
 		if p.hasSince() && p.Since < a.state.horizon {
 			return a.fail(CodeHorizon, i, fmt.Sprintf("revision %d lies below the horizon %d", p.Since, a.state.horizon))
 		}
+
 		switch p.Kind {
 		case PreTuplesMatch:
 			if !g.hasLive(&p.Filter, a.state.time) {
@@ -54,6 +56,7 @@ func (a *applier) preconditions(g *generation, c *Command) Outcome {
 				return a.fail(CodeHorizon, i, fmt.Sprintf("too many tuples were written after revision %d", p.Since))
 			}
 		}
+
 		if violation != "" {
 			return a.fail(CodePrecondition, i, violation)
 		}
@@ -247,6 +250,7 @@ func (g *generation) countClass(c class) (n int64) {
 	if stat == nil {
 		return 0
 	}
+
 	for _, expiring := range [...]bool{false, true} {
 		switch {
 		case !c.AnyExpiring && c.Expiring != expiring:

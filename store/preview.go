@@ -30,6 +30,7 @@ func (s *Store) Preview(c *Command) Preview {
 	if c.Kind != KindWrite || c.checkBounds() != nil {
 		return Preview{Outcome: Outcome{Code: CodeInvalid}}
 	}
+
 	p := Preview{Bytes: len(c.appendBody(nil)) + len(c.Reason)}
 	var q *request
 	if c.RequestID != "" {
@@ -38,6 +39,7 @@ func (s *Store) Preview(c *Command) Preview {
 
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
+
 	next := *s.state.Load()
 	if c.Time != 0 {
 		next.time = max(c.Time, next.watermark.Time)
@@ -47,6 +49,7 @@ func (s *Store) Preview(c *Command) Preview {
 	if fail != nil {
 		return Preview{Outcome: *fail}
 	}
+
 	g := ts.gen.Load()
 	// Checking a command modifies these two values. They are replicated state, so restore them afterward.
 	credit, floor := g.scanCredit, ts.requests.floor
@@ -59,6 +62,7 @@ func (s *Store) Preview(c *Command) Preview {
 			return Preview{Outcome: out}
 		}
 	}
+
 	_, _, p.Outcome = a.check(g, c)
 	p.EndsMigration = a.endsMigration(g, c)
 	p.compareTuples(g, c.Updates)

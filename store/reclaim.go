@@ -151,12 +151,14 @@ func (s *Store) SetCopyBudget(budget int64, isShort bool) (taken int64, lacksBud
 	defer s.writeMu.Unlock()
 	s.copyBudget = budget
 	s.lacksBudget = false
+
 	st := s.state.Load()
 	isCompacting := func(ts *tenantState) bool { return ts.gen.Load().compaction != nil }
 	if !slices.ContainsFunc(s.reclaiming, isCompacting) {
 		isRemoved := func(ts *tenantState) bool { return st.tenant(ts.info.Name) != ts }
 		s.startCompactions(slices.Values(slices.DeleteFunc(wasteful, isRemoved)), st.horizon, percent)
 	}
+
 	for _, ts := range s.reclaiming {
 		if h := ts.gen.Load().compaction; h != nil {
 			taken += tenantBytes + h.bytes()
@@ -184,6 +186,7 @@ func (ts *tenantState) reclaim(n int, horizon uint64) (more bool) {
 		const elementsPerPage = 256
 		return g.objects.repack(max(1, n/elementsPerPage), horizon)
 	}
+
 	if !g.compaction.step(n, horizon) {
 		return true
 	}
@@ -329,12 +332,14 @@ func (s *Store) reclaim(n int) (more bool) {
 	if len(s.reclaiming) == 0 {
 		return false
 	}
+
 	st := s.state.Load()
 	ts := s.reclaiming[0]
 	exists := st.tenant(ts.info.Name) == ts
 	if exists && ts.reclaim(n, st.horizon) {
 		return true
 	}
+
 	s.watchSkips(ts, st.horizon)
 	s.reclaiming[0] = nil
 	s.reclaiming = s.reclaiming[1:]

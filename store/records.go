@@ -139,6 +139,7 @@ func (r *records) retainedUnordered(last uint32, horizon uint64, pacer *pace.Pac
 			if v.older != 0 && (v.created <= horizon || v.created == r.versions.at(v.older).created) {
 				hidden.add(v.older)
 			}
+
 			if hidden.has(ref) || (v.isDeletion && v.created <= horizon) {
 				continue
 			}

@@ -67,10 +67,12 @@ func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string
 	if err != nil {
 		return nil, err
 	}
+
 	if secret := s.Secret(); secret != nil {
 		purpose := fmt.Sprintf("replica of %s %d", tenant, c.tenants[0].info.Incarnation)
 		c.state.secret, _ = hkdf.Key(sha256.New, secret, nil, purpose, sha256.Size) // fails only for a far longer result
 	}
+
 	// This visits all of the tenant's shapes, so it runs without the write lock.
 	if types != nil {
 		c.selection.shapes = map[ShapeID]bool{}
@@ -88,11 +90,13 @@ func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string
 func (s *Store) captureReplica(tenant string, incarnation uint64) (*Capture, *generation, error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
+
 	st := s.state.Load()
 	ts, err := st.find(tenant, incarnation)
 	if err != nil {
 		return nil, nil, err
 	}
+
 	c := &Capture{
 		state: &state{
 			revision:    st.revision,
@@ -104,6 +108,7 @@ func (s *Store) captureReplica(tenant string, incarnation uint64) (*Capture, *ge
 		tenants:   []captured{ts.capture()},
 		selection: &selection{},
 	}
+
 	system := st.tenant(SystemTenant)
 	if system != nil && system != ts && (st.incarnation > 1 || system.gen.Load().records.at(PredecessorsRecord, st.revision) != nil) {
 		c.tenants = append(c.tenants, system.capture())

@@ -83,6 +83,7 @@ func (l *requestLog) limit(maxCount int, now int64) {
 			l.drop(last)
 			continue
 		}
+
 		g := l.groups[0]
 		q := g.entries[0]
 		l.floor = max(l.floor, q.created)
@@ -91,6 +92,7 @@ func (l *requestLog) limit(maxCount int, now int64) {
 		g.bytes -= q.bytes()
 		l.count--
 		l.bytes -= q.bytes()
+
 		if len(g.entries) == 0 {
 			l.drop(0)
 		}

@@ -44,6 +44,7 @@ func (r *reader) versions() decodedVersions {
 	// Limit the length of each list, so that a few compressed kilobytes cannot decode to a gigabyte before
 	// Options.MaxRestored is checked. In a valid section, each version adds at most seven elements to a list.
 	const maxCount = 7 * versionsPerSection
+
 	// In the calls below, the argument after maxCount is the minimum encoded size of an element, in bytes.
 	var d decodedVersions
 	d.names = list(r, maxCount, 1, r.string)
@@ -53,6 +54,7 @@ func (r *reader) versions() decodedVersions {
 		}
 		return sh
 	})
+
 	readText := func() decodedText {
 		n := decodedText{name: r.index(len(d.names)), text: r.sharedString()}
 		if len(n.text) > maxText {
@@ -62,6 +64,7 @@ func (r *reader) versions() decodedVersions {
 	}
 	d.objects = list(r, maxCount, 2, readText)
 	d.caveats = list(r, maxCount, 2, readText)
+
 	n := r.count(maxCount, 4)
 	d.versions = make([]decodedVersion, n)
 	for i := range d.versions {
@@ -79,6 +82,7 @@ func (r *reader) version(ver *decodedVersion, d *decodedVersions) {
 	if ver.flags == 0 {
 		return
 	}
+
 	if ver.flags >= versionFlagsEnd {
 		r.fail(fmt.Errorf("unknown flags %x", ver.flags))
 	}
@@ -166,19 +170,23 @@ func (t *tenantLoader) load(d *decodedVersions) error {
 	for i, s := range d.names {
 		names[i] = t.g.syms.Intern(s)
 	}
+
 	shapes := make([]Shape, len(d.shapes))
 	ids := make([]ShapeID, len(d.shapes))
 	for i, sh := range d.shapes {
 		shapes[i] = Shape{Type: names[sh[0]], Relation: names[sh[1]], SubjectType: names[sh[2]], SubjectRelation: names[sh[3]]}
 		ids[i] = t.g.syms.InternShape(shapes[i])
 	}
+
 	for _, o := range d.objects {
 		t.addObject(names[o.name], o.text)
 	}
+
 	caveats := make([]CaveatRef, len(d.caveats)+1)
 	for i, c := range d.caveats {
 		caveats[i+1] = t.g.internCaveat(names[c.name], c.text)
 	}
+
 	if int(t.g.versions.len())+len(d.versions) > maxStoredVersions || len(t.kinds) > maxObjects {
 		return errors.New("more tuples than a tenant can have")
 	}
@@ -188,6 +196,7 @@ func (t *tenantLoader) load(d *decodedVersions) error {
 		if decoded.object >= newest || decoded.subject >= newest {
 			return fmt.Errorf("reference %d or %d behind the newest of %d objects", decoded.object, decoded.subject, newest)
 		}
+
 		v := versionData{
 			object:  ObjectID(newest - decoded.object),
 			subject: ObjectID(newest - decoded.subject),
@@ -232,11 +241,13 @@ func (t *tenantLoader) addVersion(v versionData, sh *Shape, d *decodedVersion) e
 	if err := t.check(&v, sh, d); err != nil {
 		return err
 	}
+
 	g := t.g
 	if v.created != 0 {
 		t.created = v.created
 		g.log.created(v.created, g.versions.len()+1)
 	}
+
 	older := uint32(0)
 	if len(t.ended) > 0 {
 		older = t.ended[endedKey{v.object, v.subject, v.shape}]
@@ -246,6 +257,7 @@ func (t *tenantLoader) addVersion(v versionData, sh *Shape, d *decodedVersion) e
 			}
 		}
 	}
+
 	ref, ver := g.versions.next()
 	ver.object, ver.subject, ver.shape = v.object, v.subject, v.shape
 	metaRef := g.addMeta(v, older)
@@ -256,6 +268,7 @@ func (t *tenantLoader) addVersion(v versionData, sh *Shape, d *decodedVersion) e
 	}
 	ver.meta.Store(metaRef)
 	g.versions.publish()
+
 	if d.deleted != 0 || older != 0 {
 		t.ended[endedKey{v.object, v.subject, v.shape}] = ref
 	}

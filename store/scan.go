@@ -136,6 +136,7 @@ func (v View) scanTupleSets(obj ObjectID, dir direction, f tuple.Filter, after u
 	if after != 0 {
 		shapes = shapes[slices.Index(shapes, v.g.versions.at(after).shape):]
 	}
+
 	passed := 0
 	for i, shape := range shapes {
 		it := v.iter(obj, keyOf(shape, dir))
@@ -144,6 +145,7 @@ func (v View) scanTupleSets(obj ObjectID, dir direction, f tuple.Filter, after u
 			// the resume position removes exactly those.
 			it.set.n = it.set.indexOf(after)
 		}
+
 		for found, more := false, true; more; {
 			found, more = it.NextWithin(ScanStep)
 			passed += 1 + it.Skipped()
@@ -156,6 +158,7 @@ func (v View) scanTupleSets(obj ObjectID, dir direction, f tuple.Filter, after u
 			if !found {
 				continue
 			}
+
 			t := v.Tuple(it.Version())
 			if !f.Matches(t) {
 				continue
@@ -192,6 +195,7 @@ func (v View) scanAll(f tuple.Filter, after uint32, pause func() error, visit fu
 		if err := pauseAt(ref, pause); err != nil {
 			return err
 		}
+
 		ver := v.g.versions.at(ref)
 		if int(ver.shape) >= len(wanted) || !wanted[ver.shape] {
 			continue
@@ -199,6 +203,7 @@ func (v View) scanAll(f tuple.Filter, after uint32, pause func() error, visit fu
 		if v.g.hasEndedBy(ver, v.rev) {
 			continue
 		}
+
 		t := v.Tuple(v.g.value(ver))
 		if hasIDs && !f.Matches(t) {
 			continue
@@ -235,10 +240,12 @@ func (v View) ScanShapes(shapes []EmptyShape, pause func() error, yield func(sha
 			wanted[c.shape] = append(wanted[c.shape], i)
 		}
 	}
+
 	for ref := uint32(1); wanted != nil && ref <= v.limit; ref++ {
 		if err := pauseAt(ref, pause); err != nil {
 			return err
 		}
+
 		ver := v.g.versions.at(ref)
 		if int(ver.shape) >= len(wanted) || wanted[ver.shape] == nil || v.g.hasEndedBy(ver, v.rev) {
 			continue
@@ -259,10 +266,12 @@ func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, pause func() error, yi
 	if !hasOwner {
 		return v.Scan(f, after, pause, yield)
 	}
+
 	start, err := v.startOf(f, after)
 	if err != nil {
 		return err
 	}
+
 	var sets []ascendingTupleSet
 	for _, shape := range v.g.tupleSetsOf(obj, dir, f) {
 		set := v.iter(obj, keyOf(shape, dir)).set
@@ -271,6 +280,7 @@ func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, pause func() error, yi
 			sets = append(sets, ascendingTupleSet{set, int32(next)})
 		}
 	}
+
 	var dead uint32
 	for steps := 0; len(sets) > 0; steps += len(sets) {
 		if steps >= ScanStep {
@@ -279,6 +289,7 @@ func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, pause func() error, yi
 				return err
 			}
 		}
+
 		oldest := 0
 		for i := range sets {
 			if sets[i].ref() < sets[oldest].ref() {
@@ -290,10 +301,12 @@ func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, pause func() error, yi
 		if ref > v.limit {
 			break
 		}
+
 		set.next++
 		if set.next == set.postings.n {
 			sets = slices.Delete(sets, oldest, oldest+1)
 		}
+
 		version := v.g.versions.at(ref)
 		if v.g.hasEndedBy(version, v.rev) {
 			v.g.noteSkipped(ref, &dead)

@@ -61,6 +61,7 @@ func (r *TupleSets) Open(v *View, object ObjectID) {
 	if object == 0 {
 		return
 	}
+
 	p, at := v.g.objects.at(object)
 	r.p = p
 	header := p.headers[at : at+headerWords : at+headerWords]
@@ -73,6 +74,7 @@ func (r *TupleSets) Open(v *View, object ObjectID) {
 		r.mask = ShapeMask(load(&p.body[block+1+uint32(forward)]))
 		return
 	}
+
 	// Without a block, the tuple sets are in the header.
 	r.words = p.headers
 	r.keys, r.values = uint32(at)+wordKeys, uint32(at)+wordFirst
@@ -118,6 +120,7 @@ func (r *TupleSets) Next(masks *KindMasks, targets *Targets, seek, follow ShapeM
 		}
 		r.shape, r.value = shape, value
 		r.hit = 0
+
 		if kind := targets.kindOf(shape); (targets.masks[kind] & seek).Has(shape) {
 			r.lookups++
 			subjects := &targets.subjects[kind]
@@ -127,6 +130,7 @@ func (r *TupleSets) Next(masks *KindMasks, targets *Targets, seek, follow ShapeM
 				r.setHit(y)
 			}
 		}
+
 		if r.hit != 0 || follow.Has(shape) {
 			return true
 		}
@@ -145,6 +149,7 @@ func (r *TupleSets) selectTupleSets(masks *KindMasks, targets *Targets, seek, fo
 	if n <= 0 || (seek|follow)&r.mask == 0 {
 		return false
 	}
+
 	n = min(n, keysPerStep)
 	keys := r.words[int(r.keys)+r.from/2:][:(n+1)/2]
 	if masks != nil {
@@ -156,6 +161,7 @@ func (r *TupleSets) selectTupleSets(masks *KindMasks, targets *Targets, seek, fo
 	if n&1 == 1 {
 		r.todo &= 1<<(n&63) - 1
 	}
+
 	// Prefetching pays only if more than one tuple set is selected.
 	if r.todo&(r.todo-1) != 0 {
 		r.prefetchLists()
@@ -224,6 +230,7 @@ func (r *TupleSets) seek(subjects *objectSet) {
 			return
 		}
 	}
+
 	r.lookups += len(subjects.list) - 1
 	for _, n := range subjects.list {
 		if r.g.pair(r.object, r.shape, n) != 0 {

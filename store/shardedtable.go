@@ -87,6 +87,7 @@ func (t *shardedTable) build(hashes []uint32, isEqual func(a, b uint32) bool) (d
 	if len(hashes) > splitSize {
 		bits = shardBits
 	}
+
 	// Group the entries by shard with a counting sort. Afterward, ends[i] is the index at which shard i ends.
 	ends := make([]int, 1<<bits+1)
 	for _, h := range hashes {
@@ -101,6 +102,7 @@ func (t *shardedTable) build(hashes []uint32, isEqual func(a, b uint32) bool) (d
 		sorted[*end] = uint64(h<<bits)<<32 | uint64(i+1)
 		*end++
 	}
+
 	shards := make([]table, 1<<bits)
 	for i, start := 0, 0; i < len(shards) && duplicate == 0; i++ {
 		duplicate = shards[i].build(sorted[start:ends[i]], isEqual)

@@ -97,23 +97,29 @@ func (a *applier) checkSingle(g *generation, c *Command) Outcome {
 	if len(single) == 0 {
 		return Outcome{}
 	}
+
+	// A deletion makes room in a single relation, wherever it appears among the updates.
 	deleted := map[uint32]bool{}
 	for i := range c.Updates {
 		if u := &c.Updates[i]; u.Op == OpDelete && single.Has(u.Tuple.Object.Type, u.Tuple.Relation) {
 			deleted[g.newestOf(u.Tuple)] = true
 		}
 	}
+
 	isWritten := map[tuple.Key]bool{}
 	for i := range c.Updates {
 		u := &c.Updates[i]
 		if u.Op == OpDelete || !single.Has(u.Tuple.Object.Type, u.Tuple.Relation) {
 			continue
 		}
+
+		// The key omits the subject, so that two writes to the same relation of an object collide.
 		key := tuple.Key{Object: u.Tuple.Object, Relation: u.Tuple.Relation}
 		if !FitsSingle(u.Tuple) || isWritten[key] {
 			return a.fail(CodeNotSingle, i, u.Tuple.Key().String())
 		}
 		isWritten[key] = true
+
 		if u.Op == OpReplace {
 			continue
 		}
@@ -141,6 +147,7 @@ func (g *generation) singleSince(single SingleRelations, since uint64) (violatio
 	}
 	g.scanCredit -= max(excess, 0)
 	g.steps += int(g.versions.len() - old)
+
 	newest := View{g: g, rev: newestRevision, limit: g.versions.len()}
 	for t := range newest.inRelations(single.Has, old, pace.Never) { //nolint:errcheck // a scan that never pauses has no error
 		isAllowed := FitsSingle(t)
@@ -170,6 +177,7 @@ func (v View) inRelations(selects func(typ, relation string) bool, after uint32,
 				yield(tuple.Tuple{}, err)
 				return
 			}
+
 			ver := v.g.versions.at(ref)
 			isWanted, isKnown := isSelected[ver.shape]
 			if !isKnown {
@@ -177,6 +185,7 @@ func (v View) inRelations(selects func(typ, relation string) bool, after uint32,
 				isWanted = selects(syms.Name(shape.Type), syms.Name(shape.Relation))
 				isSelected[ver.shape] = isWanted
 			}
+
 			if isWanted && !v.g.hasEndedBy(ver, v.rev) && !yield(v.Tuple(v.g.value(ver)), nil) {
 				return
 			}
@@ -205,6 +214,7 @@ func (v View) NotSingle(single SingleRelations, since uint64, limit int, pause f
 		if err != nil {
 			return nil, err
 		}
+
 		_, hasRival, err := v.rival(t, pause)
 		if err != nil {
 			return nil, err
@@ -215,6 +225,7 @@ func (v View) NotSingle(single SingleRelations, since uint64, limit int, pause f
 		if len(found) == limit {
 			break
 		}
+
 		if err := pause(); err != nil {
 			return nil, err
 		}
@@ -247,16 +258,20 @@ func (v View) CheckConstraints(updates []Update, pause func() error) (index int,
 		if u.Op == OpDelete || !single.Has(u.Tuple.Object.Type, u.Tuple.Relation) {
 			continue
 		}
+
 		rival, hasRival, err := v.rival(u.Tuple, pause)
 		if err != nil {
 			return 0, OK, err
 		}
+
+		// The key omits the subject, so that two writes to the same relation of an object collide.
 		key := tuple.Key{Object: u.Tuple.Object, Relation: u.Tuple.Relation}
 		if (hasRival && u.Op != OpReplace && !isDeleted[rival.Key()]) || isWritten[key] || !FitsSingle(u.Tuple) {
 			return i, CodeNotSingle, nil
 		}
 		isWritten[key] = true
 	}
+
 	if len(isWritten) == 0 || !single.HasAcyclic() {
 		return 0, OK, nil
 	}

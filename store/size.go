@@ -132,6 +132,7 @@ func (c *Command) Growth() int64 {
 	if c.RequestID != "" && !c.ForgetsRequests {
 		size += requestBytes + int64(len(c.Actor))
 	}
+
 	for i := range c.Updates {
 		if u := &c.Updates[i]; u.Op != OpDelete {
 			size += tupleBytes(u.Tuple.Object.ID, u.Tuple.Subject.ID, u.Tuple.Context)
@@ -194,11 +195,13 @@ func (v View) replacedBytes(t *tuple.Tuple, limit int) int {
 	if object == 0 {
 		return 0
 	}
+
 	p, at := v.g.objects.at(object)
 	size := bytesPerVisit * max(p.tupleSetCount(at)-scannedTupleSets, 0)
 	if size >= limit {
 		return limit
 	}
+
 	for _, shape := range v.g.tupleSetsOf(object, forward, tuple.Filter{Relation: t.Relation}) {
 		it := v.Forward(object, shape)
 		for more := true; more && size < limit; {

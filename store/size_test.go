@@ -47,6 +47,7 @@ func TestSize_FollowsTheHeap(t *testing.T) {
 		return func(i int) Command { return touching(i, edit) }
 	}
 	long := strings.Repeat("y", 900)
+
 	for name, test := range map[string]struct {
 		commands int
 		command  func(i int) Command
@@ -73,6 +74,7 @@ func TestSize_FollowsTheHeap(t *testing.T) {
 			if !allocations.IsInOwnProcess(t) {
 				return
 			}
+
 			s := newSizedStore()
 			before := allocations.LiveHeap()
 			for i := range test.commands {
@@ -84,12 +86,14 @@ func TestSize_FollowsTheHeap(t *testing.T) {
 					s.Size()
 				}
 			}
+
 			heap := allocations.LiveHeap() - before
 			size, tenant := s.Size(), s.OwnerSize("t", work.Tenant("t"))
 			t.Logf("%s: heap %d, Size %.2f, OwnerSize %.2f", name, heap, float64(size)/float64(heap), float64(tenant)/float64(heap))
 			if size < heap*4/5 || size > heap*3/2 || tenant < heap*2/3 || tenant > heap*3/2 {
 				t.Errorf("%s: got Size %d and OwnerSize %d, want both near the heap's growth of %d bytes", name, size, tenant, heap)
 			}
+
 			s.apply(Command{Kind: KindDeleteTenant, Tenant: "t"})
 			if !allocations.IsCollected(func() bool { return allocations.LiveHeap()-before < heap/20 }) || s.Size() != 0 {
 				t.Errorf("%s: after the deletion, got %d of %d bytes on the heap and Size %d, want none", name, allocations.LiveHeap()-before, heap, s.Size())

@@ -84,6 +84,7 @@ func (v *SnapshotVerifier) consume(p []byte) (int, error) {
 		}
 		return n, nil
 	}
+
 	n := min(len(p), v.remaining)
 	v.sum = crc32.Update(v.sum, castagnoli, p[:n])
 	v.remaining -= n

@@ -139,6 +139,7 @@ func (e *versionEncoder) add(ver *storedVersion, created, deleted uint64) {
 		expires: meta.expires,
 		deleted: deleted,
 	}
+
 	if meta.caveat != 0 {
 		known := len(e.caveats.keys)
 		p.caveat = uint32(e.caveats.number(meta.caveat))
@@ -159,6 +160,7 @@ func (e *versionEncoder) add(ver *storedVersion, created, deleted uint64) {
 	if deleted != 0 {
 		p.flags |= versionHasDeleted
 	}
+
 	e.versions = append(e.versions, p)
 	e.step(e.n)
 }
@@ -173,17 +175,21 @@ func (e *versionEncoder) encode() []byte {
 			shapes = binary.AppendUvarint(shapes, e.names.number(s))
 		}
 	}
+
 	for i, obj := range e.objects {
 		e.step(i)
 		typ, id := e.g.objectName(obj)
 		objects = binary.AppendUvarint(objects, e.names.number(typ))
 		objects = appendString(objects, id)
 	}
+
 	for _, ref := range e.caveats.keys {
 		name, context := e.g.caveat(ref)
 		caveats = binary.AppendUvarint(caveats, e.names.number(name))
 		caveats = appendString(caveats, context)
 	}
+
+	// The names come first in the section, but their list is complete only now.
 	out := binary.AppendUvarint(e.encoded[:0], uint64(len(e.names.keys)))
 	for _, s := range e.names.keys {
 		out = appendString(out, e.g.syms.Name(s))
@@ -191,11 +197,13 @@ func (e *versionEncoder) encode() []byte {
 	out = append(binary.AppendUvarint(out, uint64(len(e.shapes.keys))), shapes...)
 	out = append(binary.AppendUvarint(out, uint64(len(e.objects))), objects...)
 	out = append(binary.AppendUvarint(out, uint64(len(e.caveats.keys))), caveats...)
+
 	out = binary.AppendUvarint(out, uint64(e.n))
 	for i := range e.versions {
 		e.step(i)
 		out = e.versions[i].append(out, e.known)
 	}
+
 	e.objectNames, e.encoded = objects, out
 	return out
 }

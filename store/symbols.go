@@ -106,12 +106,14 @@ func (y *Symbols) Intern(name string) Sym {
 	if id := y.heldName(name); id != 0 || name == "" {
 		return id
 	}
+
 	defer runtime.KeepAlive(y)
 	y.mu.Lock()
 	defer y.mu.Unlock()
 	if id, ok := y.names[name]; ok {
 		return id
 	}
+
 	if y.names == nil {
 		y.names = map[string]Sym{}
 	}

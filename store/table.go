@@ -95,12 +95,14 @@ func (t *table) build(values []uint64, isEqual func(a, b uint32) bool) (duplicat
 	if len(values) == 0 {
 		return 0
 	}
+
 	size := smallTable
 	for isFull(len(values)-1, size) {
 		size = nextTableSize(size)
 	}
 	slots := make([]atomic.Uint64, size)
 	t.slots.Store(&slots)
+
 	for _, value := range values {
 		p := t.probe(value)
 		for other := p.next(); other != 0; other = p.next() {

@@ -43,6 +43,7 @@ func NewKinds(kinds map[ShapeID]int) Kinds {
 		}
 		last = max(last, id)
 	}
+
 	// The table is indexed by the shape ID modulo its size. The size is a power of two that is large
 	// enough that no two shapes share an entry.
 	size := 1 << bits.Len(uint(last-first))
@@ -51,6 +52,7 @@ func NewKinds(kinds map[ShapeID]int) Kinds {
 	if size > maxKindBytes*(len(kinds)+extraShapes) {
 		return Kinds{0}
 	}
+
 	byShape := make(Kinds, size)
 	for id, kind := range kinds {
 		byShape[int(id)&(size-1)] = uint8(kind % subjectKinds)

@@ -97,6 +97,7 @@ func (s *Store) TenantsAfter(name string, limit int) []TenantInfo {
 	if limit <= 0 {
 		return nil
 	}
+
 	byName := func(a, b TenantInfo) int { return strings.Compare(a.Name, b.Name) }
 	var page []TenantInfo
 	// end is the last name on the page after a truncation. Names that sort after it can be skipped.
@@ -106,6 +107,7 @@ func (s *Store) TenantsAfter(name string, limit int) []TenantInfo {
 			continue
 		}
 		page = append(page, ts.info)
+
 		// Let the page grow to twice the limit before sorting and truncating it. This keeps the amortized
 		// cost per tenant at O(log limit).
 		if len(page)/2 >= limit {
@@ -114,6 +116,7 @@ func (s *Store) TenantsAfter(name string, limit int) []TenantInfo {
 			end = page[limit-1].Name
 		}
 	}
+
 	slices.SortFunc(page, byName)
 	return page[:min(limit, len(page))]
 }

@@ -45,6 +45,7 @@ func (s *Store) TermEntries(after, until uint64) (map[uint64][]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the terms: %w", err)
 	}
+
 	entries := map[uint64][]byte{}
 	next := st.incarnation
 	for _, term := range slices.Backward(slices.Collect(system.Terms())) {

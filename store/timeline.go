@@ -159,6 +159,7 @@ func writeTimeline(sw *sectionWriter, t *timeline) {
 			b = nil
 		}
 	}
+
 	for i := range t.seconds.n {
 		add(false, t.seconds.at(i).rev, uint64(t.seconds.at(i).second))
 	}
@@ -176,11 +177,13 @@ func (l *loader) loadTimeline(r *reader) error {
 	if l.cur == nil {
 		return errors.New("a timeline without a tenant")
 	}
+
 	t := &l.cur.g.timeline
 	for len(r.data) > 0 && r.err == nil {
 		isHour := r.byte() == 1
 		position := r.uvarint()
 		unixTime := r.uvarint()
+
 		switch hours, seconds := len(t.hours), t.seconds.n; {
 		case isHour && position <= uint64(l.cur.g.versions.len()) && (hours == 0 || uint64(t.hours[hours-1].first) < position):
 			t.noteVersion(uint32(position), uint32(unixTime))

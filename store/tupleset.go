@@ -132,12 +132,14 @@ func (g *generation) linkIn(p *page, at int, key tupleSetKey, x posting) (counte
 		b.add(x)
 		return b.counters, 0
 	}
+
 	list := int(uint32(*value))
 	h := listHead(p.body[list])
 	if h.len() == maxListed {
 		g.convertToBigTupleSet(p, value, x)
 		return h.counters(), 0
 	}
+
 	// The tuple set gets stored counters when it is about to reach smallTupleSet postings.
 	if h.len() == smallTupleSet-1 && h.counters() == 0 {
 		ref := g.addCounters(postings{page: p, list: uint32(list) + 1, n: smallTupleSet - 1})

@@ -109,6 +109,7 @@ func (w *tupleSetWorld) hold(rev uint64) {
 func (w *tupleSetWorld) check(h heldTupleSets) {
 	w.Helper()
 	v, y := h.v, h.v.Symbols()
+
 	type set struct {
 		n   ObjectID
 		key tupleSetKey
@@ -126,6 +127,7 @@ func (w *tupleSetWorld) check(h heldTupleSets) {
 			w.Fatalf("seed %d: no mask for %s at %d", w.seed, tp, v.Revision())
 		}
 	}
+
 	for r, tuples := range want {
 		it := v.Forward(r.n, r.key.shape())
 		if r.key.dir() == reverse {
@@ -140,10 +142,12 @@ func (w *tupleSetWorld) check(h heldTupleSets) {
 			w.Fatalf("seed %d: row %v at %d: %s", w.seed, r, v.Revision(), diff)
 		}
 	}
+
 	if got := slices.Collect(v.Tuples(tuple.Filter{})); !slices.Equal(h.all, got) {
 		w.Fatalf("seed %d: %d tuples at %d, want %d", w.seed, len(got), v.Revision(), len(h.all))
 	}
 	w.checkTupleSets(h)
+
 	there := map[tuple.Key]bool{}
 	for _, tp := range h.all {
 		there[tp.Key()] = true

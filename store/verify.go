@@ -73,11 +73,13 @@ func (v *verifier) versions() error {
 		if (d != 0 && d < created) || max(created, d) > v.st.revision {
 			return fmt.Errorf("tuple version %d lives from %d to %d", ref, created, d)
 		}
+
 		if block := int(ref / expiryBlock); d == 0 && meta.expires != 0 {
 			if due, ok := v.g.expiries.nextExpired(block, meta.expires); !ok || due != block {
 				return fmt.Errorf("tuple version %d is not found by its expiry", ref)
 			}
 		}
+
 		if meta.older == 0 {
 			continue
 		}
@@ -132,6 +134,7 @@ func (v *verifier) counters() error {
 		}
 		changed[ver.shape] = max(changed[ver.shape], v.g.log.createdAt(ref), d)
 	}
+
 	for i := uint32(1); i <= v.g.traits.len(); i++ {
 		c := v.g.traits.at(i)
 		if c.live.Load() != counts[c.traits] {
@@ -142,6 +145,7 @@ func (v *verifier) counters() error {
 	if len(counts) > 0 {
 		return fmt.Errorf("%d shapes are not counted", len(counts))
 	}
+
 	for id, rev := range changed {
 		// The stored revision may be newer than the computed one, because a compaction may have removed the
 		// version that changed last.
@@ -164,6 +168,7 @@ func (v *verifier) totals() error {
 		ofType[v.g.syms.Shape(t.Shape).Type] += n
 		ofShape[ShapeTraits{Shape: t.Shape, Expiring: t.Expiring}] += n
 	}
+
 	for i := uint32(1); i <= v.g.shapes.len(); i++ {
 		s := v.g.shapes.at(i)
 		isRight := s.permanent.Load() == ofShape[ShapeTraits{Shape: s.shape}] && s.expiring.Load() == ofShape[ShapeTraits{Shape: s.shape, Expiring: true}]
@@ -171,6 +176,7 @@ func (v *verifier) totals() error {
 			return fmt.Errorf("the live tuples of shape %d or its type are counted wrongly", s.shape)
 		}
 	}
+
 	if total != v.g.liveTuples {
 		return fmt.Errorf("%d tuples are live, but %d are counted", total, v.g.liveTuples)
 	}
@@ -182,6 +188,7 @@ func (v *verifier) liveIndex() error {
 	g := v.g
 	kept := g.live
 	defer func() { g.live = kept }()
+
 	g.live = &maxTree{}
 	for i := uint32(1); i <= g.shapes.len(); i++ {
 		if s := g.shapes.at(i); s.permanent.Load() > 0 {
@@ -189,6 +196,7 @@ func (v *verifier) liveIndex() error {
 		}
 	}
 	g.buildLiveIndex()
+
 	entries := func(t *maxTree) map[treeKey]int64 {
 		out := map[treeKey]int64{}
 		t.each(nil, 0, func(n *treeNode) bool {
@@ -200,6 +208,7 @@ func (v *verifier) liveIndex() error {
 		})
 		return out
 	}
+
 	got, want := entries(kept), entries(g.live)
 	if !maps.Equal(got, want) {
 		return fmt.Errorf("the index of live tuples, with %d keys, differs from a new one with %d", len(got), len(want))
@@ -226,6 +235,7 @@ func (v *verifier) changes() error {
 	l := &v.g.log
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+
 	last := creation{rev: l.floor}
 	for i := range l.creations.n {
 		s := l.creations.at(i)
@@ -235,6 +245,7 @@ func (v *verifier) changes() error {
 		}
 		last = s
 	}
+
 	var got []change
 	for i := range l.changes.n {
 		if c := l.changes.at(i); c.rev > v.st.horizon {
@@ -242,6 +253,7 @@ func (v *verifier) changes() error {
 		}
 	}
 	want := v.g.listChanges(v.st.horizon)
+
 	if !slices.IsSortedFunc(got, func(a, b change) int { return cmp.Compare(a.rev, b.rev) }) {
 		return errors.New("the change log is out of order")
 	}

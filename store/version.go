@@ -212,6 +212,7 @@ func (g *generation) findIn(
 	if r.n > maxScanned {
 		return g.findPair(g.pair(object, shape, subject), limit, rev)
 	}
+
 	for i := r.n - 1; i >= 0; i-- {
 		y := r.at(i)
 		if y.other() != subject {
@@ -224,6 +225,7 @@ func (g *generation) findIn(
 		if !y.isMarked() {
 			return y.ref(), &noMeta, later
 		}
+
 		// This is the newest version that the view may see. If it has ended, the tuple is not visible,
 		// because every older version ended before this version was created.
 		meta = g.meta(g.versions.at(y.ref()))

@@ -124,11 +124,13 @@ func (w *watch) run(process func(*watch, *revChanges)) ([]Revision, uint64, erro
 		case !ok:
 			return nil, 0, fmt.Errorf("%w: %d", ErrHorizon, w.next)
 		}
+
 		for len(batch) > 0 && w.limit > 0 {
 			process(w, &batch[0])
 			w.next = batch[0].rev
 			batch = batch[1:]
 		}
+
 		if len(batch) == 0 && !more {
 			return w.out, max(w.next, w.until), nil
 		}
@@ -178,6 +180,7 @@ func (w *watch) add(r Revision) {
 func (w *watch) netEffect(rc *revChanges) Revision {
 	w.removed, w.added = w.removed[:0], w.added[:0]
 	clear(w.replaced)
+
 	var schema bool
 	var metadata []byte
 	for ref := rc.first; ref <= rc.last; ref++ {
@@ -199,6 +202,7 @@ func (w *watch) netEffect(rc *revChanges) Revision {
 		}
 	}
 	w.removed = slices.DeleteFunc(w.removed, func(ref uint32) bool { return w.replaced[ref] })
+
 	// Report a schema change only if the schema text or the set of single relations really differs. A write
 	// that changes only that set still rewrites the schema record, so it is noticed above.
 	schema = schema && (w.g.records.differs(SchemaRecord, rc.rev) || w.g.records.differs(SingleRecord, rc.rev))
@@ -214,6 +218,7 @@ func (w *watch) versions(rc *revChanges) {
 		}
 	}
 	changes := w.tuples()
+
 	for ref := rc.first; ref <= rc.last; ref++ {
 		ver := w.g.versions.at(ref)
 		t := View{g: w.g}.Tuple(w.g.value(ver))
@@ -222,6 +227,7 @@ func (w *watch) versions(rc *revChanges) {
 			changes = append(changes, TupleChange{Deleted: true, Tuple: t})
 		}
 	}
+
 	if len(changes) > 0 {
 		w.out = append(w.out, Revision{Revision: rc.rev, Tuples: changes})
 		w.limit -= len(changes)
@@ -236,11 +242,13 @@ func (w *watch) noteCreated(ref uint32, rc *revChanges) {
 	if hasEnded(meta, rc.rev) {
 		return
 	}
+
 	// Find the newest version of the tuple from before this revision.
 	older := meta.older
 	for rc.created(older) {
 		older = w.g.meta(w.g.versions.at(older)).older
 	}
+
 	if older != 0 {
 		if o := w.g.meta(w.g.versions.at(older)); o.deleted.Load() == rc.rev {
 			if w.replaced == nil {
@@ -252,6 +260,7 @@ func (w *watch) noteCreated(ref uint32, rc *revChanges) {
 			}
 		}
 	}
+
 	w.added = append(w.added, ref)
 }
 

@@ -30,12 +30,14 @@ func (g *generation) addScanCredit(n uint32) {
 func (g *generation) lastWritten(f *tuple.Filter, since uint64, updates int) (rev uint64, ok bool) {
 	old, _ := g.limit(since) // cannot fail above the horizon
 	excess := int(g.versions.len()-old) - freeScan - scanPerUpdate*updates
+
 	newest, isKnown := uint32(0), false
 	if excess > 0 {
 		// A scan would need credit, so try the index first. That usually works for a deletion by filter: the
 		// command has one update per matching tuple, so there are rarely many more matches than updates.
 		newest, isKnown = g.newestAmongFew(f, freeScan+updates)
 	}
+
 	if !isKnown {
 		if excess > g.scanCredit {
 			return 0, false
@@ -44,6 +46,7 @@ func (g *generation) lastWritten(f *tuple.Filter, since uint64, updates int) (re
 		g.steps += int(g.versions.len() - old)
 		newest = g.newestMatch(f, old, g.versions.len(), newestRevision)
 	}
+
 	if newest <= old {
 		return 0, true
 	}

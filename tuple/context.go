@@ -24,6 +24,7 @@ func CanonicalContext(data []byte) (string, error) {
 	if len(data) == 0 {
 		return "", nil
 	}
+
 	bad := func(fix string) (string, error) {
 		return "", &FieldError{"caveat.context", string(data), fix}
 	}
@@ -32,6 +33,7 @@ func CanonicalContext(data []byte) (string, error) {
 	if len(data) > len(`\u0026`)*MaxContextLen {
 		return bad("a stored context can have at most 65,536 bytes")
 	}
+
 	m, err := DecodeContext(data)
 	if err != nil {
 		return bad(err.Error())
@@ -39,6 +41,7 @@ func CanonicalContext(data []byte) (string, error) {
 	if len(m) == 0 {
 		return "", nil
 	}
+
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)

@@ -104,6 +104,7 @@ const traitHint = "after the subject, only a caveat, [name] or [name:{json}], an
 func (t *Tuple) parseTraits(s string) error {
 	t.Caveat, t.Context, t.ExpireTime = "", "", Expiry{}
 	bad := &FieldError{"tuple", s, traitHint}
+
 	body := s
 	if i := strings.LastIndex(s, "[expiration:"); i >= 0 && strings.HasSuffix(s, "]") {
 		at, err := time.Parse(time.RFC3339Nano, s[i+len("[expiration:"):len(s)-1])
@@ -118,6 +119,7 @@ func (t *Tuple) parseTraits(s string) error {
 	if body == "" {
 		return nil
 	}
+
 	if len(body) < 3 || body[0] != '[' || body[len(body)-1] != ']' {
 		return bad
 	}
@@ -129,6 +131,7 @@ func (t *Tuple) parseTraits(s string) error {
 		return bad
 	}
 	t.Caveat = name
+
 	if hasCtx {
 		c, err := CanonicalContext([]byte(ctx))
 		if err != nil {

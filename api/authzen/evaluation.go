@@ -47,6 +47,7 @@ func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb
 	if pb.EvaluationsSemantic_name[int32(semantic)] == "" {
 		return nil, errSemantic
 	}
+
 	if len(r.GetEvaluations()) == 0 {
 		single, err := s.Evaluation(ctx, &pb.EvaluationRequest{
 			StoreId:  r.GetStoreId(),
@@ -57,6 +58,7 @@ func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb
 		})
 		return &pb.EvaluationsResponse{Evaluations: []*pb.EvaluationResponse{single}}, err
 	}
+
 	items, err := s.withDefaults(r)
 	if err != nil {
 		return nil, err
@@ -65,6 +67,7 @@ func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb
 	if err != nil {
 		return nil, err
 	}
+
 	if semantic != pb.EvaluationsSemantic_execute_all {
 		stopDecision := semantic == pb.EvaluationsSemantic_permit_on_first_permit
 		if i := slices.IndexFunc(out, func(e *pb.EvaluationResponse) bool { return e.GetDecision() == stopDecision }); i >= 0 {
@@ -160,6 +163,7 @@ func (s *server) evaluate(ctx context.Context, store string, items []*pb.Evaluat
 			queries = append(queries, q)
 		}
 	}
+
 	tenant, err := tenantOf(ctx, store)
 	if err != nil {
 		return nil, err
@@ -172,6 +176,7 @@ func (s *server) evaluate(ctx context.Context, store string, items []*pb.Evaluat
 	if err != nil {
 		return nil, err
 	}
+
 	// The valid items have no response yet. Fill them in from the results, which are in the same order.
 	results := batch.Results
 	for i := range out {

@@ -80,6 +80,7 @@ func checkBody(r *http.Request) *authz.Error {
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
 		return malformed("the content type is not application/json")
 	}
+
 	body := guard.Body(r.Context())
 	// The gateway would silently ignore anything after the first JSON value.
 	if !json.Valid(body) {
@@ -88,6 +89,7 @@ func checkBody(r *http.Request) *authz.Error {
 	if !strings.HasSuffix(r.URL.Path, "/evaluations") {
 		return nil
 	}
+
 	var batch struct {
 		Evaluations []struct{}
 		Options     struct {
@@ -102,6 +104,7 @@ func checkBody(r *http.Request) *authz.Error {
 			return errSemantic
 		}
 	}
+
 	if len(batch.Evaluations) == 0 {
 		r.URL.Path = strings.TrimSuffix(r.URL.Path, "s")
 	}

@@ -118,6 +118,7 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 		Query:       q,
 		Consistency: s.consistency(),
 	}
+
 	tenant, err := tenantOf(ctx, r.GetStoreId())
 	if err != nil {
 		return nil, err
@@ -126,6 +127,7 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 	if err != nil {
 		return nil, err
 	}
+
 	out := &pb.ActionSearchResponse{Page: &pb.PageResponse{}}
 	for _, result := range actions {
 		switch {

@@ -16,6 +16,7 @@ func (c *call) record(ctx context.Context, e *authz.Error) {
 	if isLimit {
 		c.server.overLimit.add(c.callerName(), c.method.Name, e)
 	}
+
 	r := audit.Rejection{Call: audit.CallOf(ctx), Method: c.method.Name, Reason: string(e.Reason), Detail: e.Detail.Value, Message: e.Message}
 	switch tenant := c.caller.Privileges.ForeignTenant(e); {
 	case c.server.Rejected == nil:
@@ -35,6 +36,7 @@ func (c *call) record(ctx context.Context, e *authz.Error) {
 	default:
 		return
 	}
+
 	caller := c.describeCaller()
 	r.Caller = cmp.Or(r.Caller, caller.Name)
 	r.Address = caller.Address

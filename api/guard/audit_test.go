@@ -28,6 +28,7 @@ func TestAudit_RecordsRejectedCalls(t *testing.T) {
 		audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam", Event: []byte("e")})
 		return nil, denied
 	}
+
 	s.Register(echo("a.Plain"), self, echo("a.Service"))
 	s.Transcode(testTranscoding)
 	s.Handle(
@@ -38,6 +39,7 @@ func TestAudit_RecordsRejectedCalls(t *testing.T) {
 		})},
 		Handler{Pattern: "/fine", Rule: PublicRoute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})},
 	)
+
 	c := client(t, s)
 	for _, method := range []string{"/a.Plain/Do", "/a.Self/Do"} {
 		if err := c.Invoke(withKey(deadline(t), "Bearer wrong"), method, &emptypb.Empty{}, &emptypb.Empty{}); err == nil {
@@ -51,6 +53,7 @@ func TestAudit_RecordsRejectedCalls(t *testing.T) {
 		}
 		r.Body.Close()
 	}
+
 	want := []audit.Rejection{
 		{Method: "a.Plain/Do", Code: "UNAUTHENTICATED", Reason: "INVALID_KEY", Message: ErrWrongKey.Message},
 		{
@@ -67,6 +70,7 @@ func TestAudit_RecordsRejectedCalls(t *testing.T) {
 			want[i].Caller = "anonymous"
 		}
 	}
+
 	for i := range got {
 		if got[i].CorrelationID == "" {
 			t.Errorf("%s: got no correlation ID, want one", got[i].Method)

@@ -45,17 +45,20 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 	if c.isBodilessProbe() {
 		return nil, nil
 	}
+
 	counter := &bodyCounter{call: c}
 	var err error
 	counter.held, err = c.holdRequest(0, int(min(r.ContentLength, math.MaxInt)), false)
 	if err != nil {
 		return nil, err
 	}
+
 	// For a streaming response, read the body even if it is not needed: net/http detects a client disconnect
 	// only after the body has been consumed.
 	if format == BodyNone && !c.method.IsStream {
 		return nil, nil
 	}
+
 	source := io.Reader(r.Body)
 	if r.ContentLength < 0 {
 		source = io.TeeReader(source, counter)
@@ -65,6 +68,7 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 	if format == BodyJSON && (r.ContentLength < 0 || r.ContentLength > int64(limit)) {
 		source = io.TeeReader(source, &jsonCounter{limit: limit})
 	}
+
 	c.pool.unfinished.add(c)
 	body, err := io.ReadAll(source)
 	if evicted := c.pool.unfinished.remove(c); evicted != nil {
@@ -76,6 +80,7 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 	if err != nil {
 		return nil, cmp.Or(findDomainError(err), malformed("the body is incomplete"))
 	}
+
 	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && !strings.EqualFold(encoding, "identity") {
 		return nil, malformed("compressed requests are not supported")
 	}
@@ -84,6 +89,7 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 			return nil, err
 		}
 	}
+
 	marks := protoMarks
 	if format == BodyJSON || format == bodyJSONFrames {
 		marks = jsonMarks
@@ -91,6 +97,7 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 	if _, err := c.holdValues(&c.task, valueBytes(body, marks), counter.held); err != nil {
 		return nil, err
 	}
+
 	// Clear the read deadline, which would otherwise cancel the context of a long-running call.
 	_ = http.NewResponseController(c.http).SetReadDeadline(time.Time{}) // fails only if the client is gone
 	return body, nil

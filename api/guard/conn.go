@@ -231,6 +231,7 @@ func (t *connTable) add(raw net.Conn) *conn {
 		jitter:    randomJitter(),
 	}
 	c.peer, c.isProxy = t.proxies.peer(raw.RemoteAddr())
+
 	t.mu.Lock()
 	defer t.unlock()
 	c.acceptedAt = time.Now()
@@ -239,6 +240,7 @@ func (t *connTable) add(raw net.Conn) *conn {
 		t.isSweeping = true
 		time.AfterFunc(sweepInterval, t.sweep)
 	}
+
 	if c.isProxy && t.clients.Take(proxiesOwner, 1) == nil {
 		c.owner.Store(&proxiesOwner)
 		close(c.admitted)
@@ -246,6 +248,7 @@ func (t *connTable) add(raw net.Conn) *conn {
 		t.waiting.add(c)
 		t.advanceLocked(c.peer.network)
 	}
+
 	// At the total limit, the network with the most waiting connections makes room, by evicting young ones.
 	for len(t.open) > t.limit && len(t.waiting) > 0 {
 		t.admitLocked(t.waiting.longest()[0])

@@ -76,6 +76,7 @@ func (d directConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, path stri
 	if err != nil {
 		return nil, err
 	}
+
 	x.hasPipe = true
 	p := &pipe{
 		ctx:        ctx,
@@ -93,6 +94,7 @@ func (d directConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, path stri
 		p.sentHeader = p.headers.header.Clone()
 		close(p.started)
 	})
+
 	x.streams.Go(func() {
 		defer close(p.done)
 		defer p.start()

@@ -30,6 +30,7 @@ func (c *call) dispatch(handler func(context.Context) error) (err error) {
 		if aborted := c.aborted.Load(); aborted != nil {
 			err = aborted
 		}
+
 		if c.protocol == protocolHTTP {
 			c.endHTTP(ctx, err)
 			err = nil
@@ -37,15 +38,18 @@ func (c *call) dispatch(handler func(context.Context) error) (err error) {
 			err = c.endRPC(ctx, err)
 		}
 	}()
+
 	if c.protocol.isInner() && !c.http.hasPipe {
 		// Stop charging CPU time to the HTTP request while it waits for this call. For streams, the pipe
 		// takes care of this.
 		c.outer.task.Suspend()
 	}
+
 	ctx, err = c.begin()
 	if err != nil {
 		return err
 	}
+
 	// For an HTTP request, serveHTTP starts the watchdog after it has read the body.
 	if c.method.IsStream && c.protocol != protocolHTTP {
 		defer c.startWatchdog()()

@@ -90,6 +90,7 @@ func (r *frameReader) readFrame() error {
 		_, err := io.CopyN(&r.pending, r.conn, int64(len(http2.ClientPreface)))
 		return err
 	}
+
 	if now := time.Now(); now.Sub(r.windowStart) > time.Second {
 		r.windowStart = now
 		r.unseenBytes = 0
@@ -99,6 +100,7 @@ func (r *frameReader) readFrame() error {
 	if r.unseenBytes > maxHeaderBytes {
 		return errMalformedFrames
 	}
+
 	// Give the last call's handler and the writer a chance to run. Otherwise calls pile up on a busy node.
 	runtime.Gosched()
 	r.conn.awaitWrite(r.stopping)

@@ -57,14 +57,17 @@ func (s *Server) Gateway(g Gateway) {
 			reject:  g.Reject,
 		})
 	}
+
 	for pattern, auth := range g.Patterns {
 		add(pattern, Method{Rule: Rule{Kind: KindWrite, Auth: auth, MaxRequestBytes: g.MaxRequestBytes}, Name: pattern, IsRoute: true})
 	}
+
 	for _, service := range g.Services {
 		methods, err := methodsOf(service)
 		if err != nil {
 			panic(fmt.Errorf("guard: add a gateway for %s: %w", service, err))
 		}
+
 		for i := range methods.Len() {
 			m := s.methods[service+"/"+string(methods.Get(i).Name())]
 			if m == nil { // the API adapter has not registered this method
@@ -74,6 +77,7 @@ func (s *Server) Gateway(g Gateway) {
 			if m.Route == "" {
 				continue
 			}
+
 			// Here, Kind only selects the memory budget for the request body. Timeouts and concurrency limits
 			// come from the gRPC method's own rule.
 			rule := Rule{Kind: KindWrite, Auth: m.Auth, MaxRequestBytes: m.MaxRequestBytes, TimeoutFactor: m.TimeoutFactor}

@@ -101,6 +101,7 @@ func (c *call) serveHTTP(ctx context.Context) error {
 	if wildcard := c.method.Tenant; wildcard != "" {
 		c.observation.setTenant(r.PathValue(wildcard))
 	}
+
 	format := x.route.prepare(r)
 	body, err := c.readBody(r, format)
 	if err != nil {
@@ -111,10 +112,12 @@ func (c *call) serveHTTP(ctx context.Context) error {
 	}
 	x.bodyReader.Reset(x.body)
 	r.Body = &x.bodyReader
+
 	if c.method.IsStream {
 		disableBuffering(x)
 		defer c.startWatchdog()()
 	}
+
 	t := c.beginWork(len(body))
 	if !c.method.isBridge {
 		c.endDecoding(t)

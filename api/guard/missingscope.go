@@ -64,16 +64,19 @@ func (c *call) namedTenant(rejection *authz.Error) string {
 	case m.IsRoute:
 		return c.http.request.PathValue(m.Tenant)
 	}
+
 	requestType, err := protoregistry.GlobalTypes.FindMessageByName(c.method.tenantPath[0].ContainingMessage().FullName())
 	if err != nil {
 		return ""
 	}
+
 	// Reading the request costs resources, so charge it to the caller's limits like any other request.
 	if c.caller.Privileges.Admit() != nil || c.acquire() != nil {
 		return ""
 	}
 	timer := time.AfterFunc(rejectedRequestWait, func() { c.abort(rejection) })
 	defer timer.Stop()
+
 	request := requestType.New().Interface()
 	if c.protocol.hasTransport() {
 		_, err = c.receive(request)

@@ -283,6 +283,7 @@ func TestShutdown_WaitsForRequests(t *testing.T) {
 				<-finish
 			}
 		}
+
 		withAndWithoutTLS(t, Config{}, func(s *Server) {
 			begun, finish = make(chan struct{}), make(chan struct{})
 			s.Handle(Handler{Pattern: "/work", Rule: writeRule, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { work(r.Context()) })})
@@ -305,6 +306,7 @@ func TestShutdown_WaitsForRequests(t *testing.T) {
 				}()
 				<-begun
 			}
+
 			ctx, cancel := context.WithCancel(t.Context())
 			ended := make(chan error)
 			go func() {
@@ -317,6 +319,7 @@ func TestShutdown_WaitsForRequests(t *testing.T) {
 			if _, err := io.Copy(io.Discard, silent); errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Error("a silent connection outlives the server")
 			}
+
 			if cut {
 				cancel()
 			} else {

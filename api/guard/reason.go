@@ -29,6 +29,7 @@ func reasonOf(ctx context.Context) (string, error) {
 	if len(values) == 0 {
 		return "", nil
 	}
+
 	reason, err := url.PathUnescape(values[0])
 	switch {
 	case err != nil || len(values) > 1 || !utf8.ValidString(reason):

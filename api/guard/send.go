@@ -68,6 +68,7 @@ func (c *call) newOutgoing(data mem.BufferSlice, size int) (*outgoing, error) {
 		data.Free()
 		return nil, err
 	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.hasEnded { // the handler returned while another of its goroutines was sending
@@ -75,6 +76,7 @@ func (c *call) newOutgoing(data mem.BufferSlice, size int) (*outgoing, error) {
 		data.Free()
 		return nil, errCanceled
 	}
+
 	c.responseBytes += held
 	c.unsent++
 	if c.method.IsStream && c.unsent == 1 {

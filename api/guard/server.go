@@ -124,6 +124,7 @@ func New(c Config) *Server {
 		grpc.Creds(s.port),
 		grpc.InTapHandle(s.admitHeaders),
 	)
+
 	s.http = &http.Server{
 		Handler:           s.port.renewHTTP(s.port.rejectGRPC(rejectLongURLs(s.paths))),
 		ReadHeaderTimeout: connectTimeout,

@@ -46,6 +46,7 @@ func (s *Server) wrapService(service Service) *grpc.ServiceDesc {
 	if service.Status == nil {
 		service.Status = func(e *authz.Error) error { return NewStatus(e, Domain).Err() }
 	}
+
 	unused := maps.Clone(service.Rules)
 	add := func(name string, isStream, clientStreams bool) *method {
 		rule := service.Rules[name]
@@ -63,6 +64,7 @@ func (s *Server) wrapService(service Service) *grpc.ServiceDesc {
 			idPlacement: service.IDPlacement,
 		})
 	}
+
 	desc.Methods = slices.Clone(desc.Methods)
 	desc.Streams = slices.Clone(desc.Streams)
 	for i, d := range desc.Methods {
@@ -76,6 +78,7 @@ func (s *Server) wrapService(service Service) *grpc.ServiceDesc {
 		m.isUpload = !d.ServerStreams
 		desc.Streams[i].Handler = s.guardStream(m)
 	}
+
 	for name := range unused {
 		panic(fmt.Errorf("guard: register %s: there is a rule for %s, but no such method", desc.ServiceName, name))
 	}

@@ -24,11 +24,13 @@ func (c *call) startSpan(ctx context.Context) (context.Context, telemetry.Span) 
 	if s.Tracer == nil || !isTrusted {
 		return ctx, telemetry.Span{}
 	}
+
 	if c.protocol != protocolHTTP {
 		ctx, span := s.Tracer.Request(ctx, c.method.Name)
 		describeRPC(span, c.method.Name)
 		return ctx, span
 	}
+
 	// A route's pattern may begin with an HTTP method.
 	pattern := cmp.Or(c.method.Route, c.method.shortName)
 	route := pattern[strings.IndexByte(pattern, ' ')+1:]
@@ -38,6 +40,7 @@ func (c *call) startSpan(ctx context.Context) (context.Context, telemetry.Span) 
 		http.MethodConnect, http.MethodOptions, http.MethodTrace:
 		verb, prefix = m, m
 	}
+
 	ctx, span := s.Tracer.Request(ctx, prefix+" "+route)
 	span.Text("http.request.method", verb)
 	span.Text("http.route", route)

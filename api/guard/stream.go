@@ -85,6 +85,7 @@ func (c *call) startWatchdog() (stop func()) {
 	if needsKey {
 		interval = min(interval, s.Recheck)
 	}
+
 	var (
 		mu       sync.Mutex  // guards the variables below
 		timer    *time.Timer // nil after stop
@@ -99,6 +100,7 @@ func (c *call) startWatchdog() (stop func()) {
 				c.abort(DomainError(err))
 			}
 		}
+
 		mu.Lock()
 		defer mu.Unlock()
 		// The client is stalled if the same send was already in progress at the previous check.
@@ -116,15 +118,18 @@ func (c *call) startWatchdog() (stop func()) {
 				Fix:     "read faster or request less",
 			})
 		}
+
 		if timer != nil {
 			timer.Reset(interval)
 		}
 	})
+
 	ignoreShutdown := func() bool { return false }
 	if m.Kind == KindLongStream || m.Interruptible {
 		ignoreShutdown = context.AfterFunc(s.stopping, func() { c.abort(errShuttingDown) })
 	}
 	s.addReader(c)
+
 	return func() {
 		s.readers.Delete(c)
 		ignoreShutdown()

@@ -60,6 +60,7 @@ func (s *Server) Transcode(t Transcoding) {
 			panic(fmt.Errorf("guard: transcode %s: %w", name, err))
 		}
 	}
+
 	translator, err := vanguard.NewTranscoder(services,
 		vanguard.WithCodec(strictJSON),
 		vanguard.WithCompression(vanguard.CompressionGzip, nil /* responses are not compressed */, func() connect.Decompressor { return uncompressed{} }),
@@ -69,6 +70,7 @@ func (s *Server) Transcode(t Transcoding) {
 	if err != nil {
 		panic(fmt.Errorf("guard: transcode %v: %w", t.Patterns, err))
 	}
+
 	var handler http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if m := s.plainJSONMethod(r); m != nil {
 			s.servePlainJSON(translationOf(r), r, m)
@@ -79,6 +81,7 @@ func (s *Server) Transcode(t Transcoding) {
 	if t.Wrap != nil {
 		handler = t.Wrap(handler)
 	}
+
 	for pattern := range t.Patterns {
 		s.paths.Handle(pattern, s.transcodingRoutes(t, pattern, handler))
 	}
@@ -139,6 +142,7 @@ func (s *Server) transcodingRoutes(t Transcoding, pattern string, translator htt
 			return x.translation.rejection()
 		},
 	}
+
 	// Give each gRPC method its own route, so that a request uses the method's name and budget even before
 	// its body is read.
 	byPath := map[string]*route{}
@@ -156,6 +160,7 @@ func (s *Server) transcodingRoutes(t Transcoding, pattern string, translator htt
 		}
 		byPath[m.path] = &named
 	}
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		cmp.Or(byPath[r.URL.Path], general).ServeHTTP(w, r)
 	})

@@ -63,6 +63,7 @@ func TestTranscode_RejectsMalformedRequests(t *testing.T) {
 		z := gzip.NewWriter(&zipped)
 		_, _ = io.WriteString(z, "{}") // a bytes.Buffer does not fail
 		_ = z.Close()
+
 		for _, c := range []struct {
 			method, path, body, encoding string
 			status                       int
@@ -96,12 +97,14 @@ func TestTranscode_RejectsMalformedRequests(t *testing.T) {
 				}
 				r.Header.Set("Content-Type", "application/json")
 				r.Header.Set("Content-Encoding", c.encoding)
+
 				got, err := s.http.Do(r)
 				if err != nil {
 					t.Fatal(err)
 				}
 				text, err := io.ReadAll(got.Body)
 				got.Body.Close()
+
 				if err != nil || got.StatusCode != c.status || !strings.Contains(string(text), c.want) || strings.Contains(string(text), "secret") {
 					t.Errorf("%s %s %.20q: got %d %s, %v, want %d with %s", c.method, c.path, c.body, got.StatusCode, text, err, c.status, c.want)
 				}
@@ -113,9 +116,11 @@ func TestTranscode_RejectsMalformedRequests(t *testing.T) {
 				}
 			}
 		}
+
 		if s.pools.clients.writeBytes.usage().Used != 0 {
 			t.Error("bytes are still counted after all requests have ended")
 		}
+
 		// Each request counts once.
 		counted := map[string]uint64{}
 		for _, m := range s.Meter.Stats() {

@@ -121,6 +121,7 @@ func (t *unfinishedTable) removeLocked(c *call) {
 func (t *unfinishedTable) evictFor(newcomer *call, b *budget) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	var victim *call
 	mostWhole, most := b.Held(newcomer.owner)
 	for h, c := range t.oldest {
@@ -130,6 +131,7 @@ func (t *unfinishedTable) evictFor(newcomer *call, b *budget) bool {
 		if c == newcomer || (b != h.requests && b != h.slots && b != h.bytes) {
 			continue
 		}
+
 		whole, held := b.Held(h.owner)
 		order := cmp.Or(cmp.Compare(whole, mostWhole), cmp.Compare(held, most))
 		if order < 0 || held == 0 {
@@ -142,6 +144,7 @@ func (t *unfinishedTable) evictFor(newcomer *call, b *budget) bool {
 	if victim == nil {
 		return false
 	}
+
 	t.removeLocked(victim)
 	victim.evict(&authz.Error{
 		Reason:   b.reason,

@@ -53,6 +53,7 @@ func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 	if err != nil {
 		return nil, err
 	}
+
 	var c *core.Principal
 	var groups []*core.Group
 	switch iam := s.interceptor.iam; {
@@ -68,6 +69,7 @@ func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 	if err != nil {
 		return nil, accessError(err, consistency)
 	}
+
 	return &pb.AuthenticateResponse{
 		Caller: pbCaller(c),
 		Groups: mapSlice(groups, func(g *core.Group) *pb.CallerGroup {
@@ -211,6 +213,7 @@ func batchRequestOf(r *pb.BatchAuthorizeRequest) (*core.BatchRequest, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	switch r.GetResultFilter() {
 	case pb.BatchAuthorizeRequest_RESULT_FILTER_UNSPECIFIED:
 		request.Filter = core.AllResults
@@ -221,6 +224,7 @@ func batchRequestOf(r *pb.BatchAuthorizeRequest) (*core.BatchRequest, error) {
 	default:
 		return nil, invalid("result_filter", "unknown filter", "leave it out, or ask for FIRST_DENIED or ALL_DENIED")
 	}
+
 	request.Consistency, err = consistencyOf(r.GetConsistency())
 	if err != nil {
 		return nil, err

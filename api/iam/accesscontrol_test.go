@@ -75,13 +75,16 @@ func newAccessWorld(t *testing.T, on *stage) *accessWorld {
 	user := w.user(t, "ann")
 	_, public := sharedKey()
 	apiKey := harness.Must(iamv1.NewApiKeyServiceClient(w.conn).Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: target}))
+
 	federation := w.federation(t, "staff").GetId()
 	joined := harness.Must(w.federations().AddUserAccounts(w.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: federation, NameIds: []string{"fred"}}))
 	fred := response[*samlv1.AddFederatedUserAccountsResponse](t, joined).GetUserAccounts()[0].GetId()
+
 	// Access keys need their own account, because the test deletes the account "target" before it deletes the
 	// keys.
 	signer, _ := w.accountWith(t, "signer")
 	accessKey := harness.Must(awscompatibility.NewAccessKeyServiceClient(w.conn).Create(w.ctx, &awscompatibility.CreateAccessKeyRequest{ServiceAccountId: signer}))
+
 	w.fields = map[string]any{
 		"access_key_id": accessKey.GetAccessKey().GetId(), "session_name": "test",
 		"api_key_id": apiKey.GetApiKey().GetId(), "scopes": []string{"yc.logging.write"},
@@ -101,6 +104,7 @@ func newAccessWorld(t *testing.T, on *stage) *accessWorld {
 		"member_deltas":         []proto.Message{&orgv1.MemberDelta{Action: orgv1.MemberDelta_ADD, SubjectId: user}},
 		"access_binding_deltas": []proto.Message{added("viewer", "userAccount", user), plusBinding("viewer", "userAccount", user)},
 	}
+
 	federations, credentials := oidcv1.NewFederationServiceClient(w.conn), workloadv1.NewFederatedCredentialServiceClient(w.conn)
 	trusts := harness.Must(federations.Create(w.ctx, &oidcv1.CreateFederationRequest{
 		FolderId: w.FolderID, Name: "ci", Issuer: "https://example.com", JwksUrl: "https://example.com/keys", Audiences: []string{"a"},
@@ -230,6 +234,7 @@ func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageD
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	m := kind.New()
 	for i := range d.Fields().Len() {
 		f := d.Fields().Get(i)
@@ -253,6 +258,7 @@ func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageD
 		case f.Name() == "federation_id" && strings.HasSuffix(name, "/AddUser"):
 			value = nil
 		}
+
 		switch value := value.(type) {
 		case string:
 			if f.Kind() == protoreflect.StringKind && !f.IsList() {

@@ -61,15 +61,18 @@ func signatureOf(g *pb.Signature) (*core.Signature, error) {
 			return nil, invalid("signature."+f.name, "it has the wrong length", fmt.Sprintf("send %d to %d bytes", f.min, f.max))
 		}
 	}
+
 	if g.GetSignTime().GetSeconds() <= 0 {
 		return nil, missing("signature.sign_time", "set it to the time of the signature")
 	}
+
 	// Reject fractional seconds instead of truncating them. Truncation could produce 0, which means the
 	// default lifetime of 15 minutes.
 	lifetime := g.GetValidDuration()
 	if lifetime.GetSeconds() < 0 || lifetime.GetSeconds() > maxPresignedSeconds || lifetime.GetNanos() != 0 {
 		return nil, invalid("signature.valid_duration", "it is out of range", "send 1 to 604,800 whole seconds, or omit it")
 	}
+
 	return &core.Signature{
 		AccessKeyID:  g.GetAccessKeyId(),
 		SessionToken: g.GetSessionToken(),

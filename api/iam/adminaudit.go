@@ -64,6 +64,7 @@ func pbEvent(e *core.RecordedEvent) *pb.AuditEvent {
 		RequestParameters: parametersIn(e.Parameters),
 		EventStatus:       "DONE",
 	}
+
 	if e.Status != core.EventDone {
 		out.EventStatus = string(e.Status)
 	}
@@ -74,6 +75,7 @@ func pbEvent(e *core.RecordedEvent) *pb.AuditEvent {
 		out.Authentication = authenticationOf(e)
 		out.Authorization = &pb.AuditAuthorization{Authorized: proto.Bool(true)}
 	}
+
 	switch e.Record.Kind {
 	case audit.Rejected:
 		addRejection(out, e.Record)
@@ -81,6 +83,7 @@ func pbEvent(e *core.RecordedEvent) *pb.AuditEvent {
 		out.EventStatus = "ERROR"
 		out.Error = &pb.AuditError{Code: int32(codes.DataLoss), Message: "events before this one are lost: no member of the cluster has them"}
 	}
+
 	out.Details = structOf(detailsOf(e))
 	return out
 }
@@ -163,6 +166,7 @@ func detailsOf(e *core.RecordedEvent) map[string]any {
 			out[noun+"_name"] = e.PathNames[i]
 		}
 	}
+
 	switch {
 	case strings.HasSuffix(e.Kind, "FederatedUserAccounts"):
 		out["subject_ids"] = anySlice(e.Users)
@@ -178,6 +182,7 @@ func detailsOf(e *core.RecordedEvent) map[string]any {
 	if e.For != (core.Subject{}) {
 		out["on_behalf_of"] = map[string]any{"subject_id": e.For.ID, "subject_type": auditType(e.For.Type)}
 	}
+
 	if r := e.Record; r.Count > 1 {
 		out["count"] = r.Count
 		out["last_time"] = r.Last.Format(time.RFC3339Nano)

@@ -29,6 +29,7 @@ func (admin adminServer) explainAccess(ctx context.Context, call *core.Call, r *
 	if err != nil {
 		return nil, err
 	}
+
 	var why *core.Reasons
 	switch d := r.GetPastDecision(); {
 	case d == nil:
@@ -43,6 +44,7 @@ func (admin adminServer) explainAccess(ctx context.Context, call *core.Call, r *
 	if err != nil {
 		return nil, err
 	}
+
 	reason, message := denialOf(why)
 	return &pb.ExplainAccessResponse{
 		Allowed:        why.Allowed,

@@ -102,6 +102,7 @@ func TestEscalation_ByAccounts(t *testing.T) {
 	_, manager := w.accountWith(t, "manager", roleGrant{"iam.serviceAccounts.admin", w.folder()})
 	_, computer := w.computeRegistrar(t, "computer", roleGrant{"compute.admin", w.folder()})
 	_, public := sharedKey()
+
 	impersonate := func(id string) func(ctx context.Context) error {
 		return func(ctx context.Context) error {
 			return errorOf(w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: id}))
@@ -118,6 +119,7 @@ func TestEscalation_ByAccounts(t *testing.T) {
 				&pb.RegisterResourceRequest{Resource: resource("compute.instanceGroup", group), Parent: w.folder(), ServiceAccountId: account}))
 		}
 	}
+
 	key := w.newKey(t, w.robot)
 	_, both := w.computeRegistrar(t, "both", roleGrant{"compute.admin", w.folder()}, roleGrant{"iam.serviceAccounts.user", w.folder()})
 	w.run(t, []attempt{
@@ -141,6 +143,7 @@ func TestEscalation_ByAccounts(t *testing.T) {
 			return errorOf(w.accounts.Reactivate(ctx, &iamv1.ReactivateServiceAccountRequest{ServiceAccountId: w.robot}))
 		}, manager, creator, accounts + "reactivate", robot},
 	})
+
 	unused, _ := w.accountWith(t, "unused")
 	harness.Must(w.bind(w.ctx, accountResource(unused), plusBinding("iam.serviceAccounts.tokenCreator", "serviceAccount", w.robot)))
 	w.run(t, []attempt{{"who creates tokens deletes the account", func(ctx context.Context) error {
@@ -201,6 +204,7 @@ func TestEscalation_ByRolesAndTheRest(t *testing.T) {
 	_, orgAdmin := w.accountWith(t, "org.admin", roleGrant{"admin", w.organization()}, roleGrant{"organization-manager.admin", w.organization()})
 	_, lord := w.accountWith(t, "lord", roleGrant{core.CloudOwner, w.cloud()})
 	_, viewer := w.accountWith(t, "viewer", roleGrant{"viewer", w.organization()})
+
 	maker := harness.Must(w.admin.CreateRole(w.ctx, &pb.CreateRoleRequest{
 		OrganizationId: w.OrganizationID, Name: "maker", Permissions: []string{"iam.roles.create", "iam.roles.update", "compute.instances.get"},
 	})).GetRole().GetId()
@@ -209,10 +213,12 @@ func TestEscalation_ByRolesAndTheRest(t *testing.T) {
 		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "mine", Permissions: []string{"compute.instances.get"}})).GetRole().GetId()
 	wrecker := harness.Must(w.admin.CreateRole(w.ctx,
 		&pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "wrecker", Permissions: []string{"resource-manager.clouds.delete"}})).GetRole().GetId()
+
 	folder := response[*resv1.Folder](t, harness.Must(w.folders.Create(w.ctx, &resv1.CreateFolderRequest{CloudId: w.CloudID, Name: "doomed"}))).GetId()
 	deletion := harness.Must(w.folders.Delete(w.ctx, &resv1.DeleteFolderRequest{FolderId: folder}))
 	cloud := response[*resv1.Cloud](t, harness.Must(w.clouds.Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: "doomed"}))).GetId()
 	harness.Must(w.bind(w.ctx, w.cloud(), plusBinding("viewer", "serviceAccount", w.robot)))
+
 	w.run(t, []attempt{
 		{"a custom role of what its author lacks", func(ctx context.Context) error {
 			return errorOf(w.admin.CreateRole(ctx,

@@ -122,6 +122,7 @@ func TestEscalation_ByIDs(t *testing.T) {
 	w := openStage(t, false)
 	harness.Must(w.bind(w.ctx, w.folder(), plusBinding("viewer", "serviceAccount", w.robot)))
 	long := strings.Repeat("i", 1000)
+
 	for _, s := range [][2]string{
 		{"serviceAccount", "*"}, {"serviceAccount", w.robot + "#member"}, {"serviceAccount", "a b"}, {"serviceAccount", "a\nb"}, {"serviceAccount", "\x00"},
 		{"serviceAccount", long}, {"serviceAccount", ""}, {"serviceAccount", "../" + w.robot},
@@ -136,6 +137,7 @@ func TestEscalation_ByIDs(t *testing.T) {
 			t.Errorf("subject %q: got %s, want InvalidArgument", s, code)
 		}
 	}
+
 	for _, role := range []string{"", "parent", "user", "account", "r.viewer", "c.x0", "viewer ", "Viewer",
 		"viewer#member", "*", "compute.instances.get", "member", long,
 		"organization_manager.organizations.owner", "resource_manager.clouds.owner"} {
@@ -143,6 +145,7 @@ func TestEscalation_ByIDs(t *testing.T) {
 			t.Errorf("role %q: got %s, want InvalidArgument", role, code)
 		}
 	}
+
 	for _, on := range []*pb.Resource{
 		resource(core.FolderKind, w.FolderID+"#r.viewer"), resource("", w.FolderID), resource("resource-manager", "folder/"+w.FolderID),
 		resource(core.FolderKind, "/"+w.FolderID), resource("iam.resource", core.FolderKind+"/"+w.FolderID),
@@ -152,6 +155,7 @@ func TestEscalation_ByIDs(t *testing.T) {
 			t.Errorf("resource %v: got %s, want InvalidArgument or NotFound", on, code)
 		}
 	}
+
 	authorize := func(who *pb.Subject, permission string, path ...*pb.Resource) (*pb.AuthorizeResponse, error) {
 		return w.access.Authorize(w.service,
 			&pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_Subject{Subject: who}, Permission: permission, ResourcePath: path, Consistency: latestView()})
@@ -160,11 +164,13 @@ func TestEscalation_ByIDs(t *testing.T) {
 	if got := harness.Must(authorize(robot, "viewer", w.folder())); got.GetDecision() != allowed {
 		t.Fatal(got)
 	}
+
 	for _, permission := range []string{"parent", "user", "r.viewer", "r.admin", "c.x0", "", "account", "compute_instances.get", long} {
 		if got, err := authorize(robot, permission, w.folder()); err == nil {
 			t.Errorf("permission %q: got %v, want an error", permission, got)
 		}
 	}
+
 	for _, who := range []*pb.Subject{{Type: "system", Id: "allAuthenticatedUsers"}, {Type: "group", Id: "g"}, {Type: "serviceAccount", Id: "*"},
 		{Type: "serviceAccount", Id: w.robot + "#x"}, {Type: "userAccount", Id: w.robot},
 		{Type: "iam.serviceAccount", Id: w.robot}, {Type: "serviceAccount", Id: long}} {
@@ -172,6 +178,7 @@ func TestEscalation_ByIDs(t *testing.T) {
 			t.Errorf("subject %v: got %v, want an error", who, got)
 		}
 	}
+
 	for _, r := range []*pb.Resource{
 		resource(core.FolderKind, w.FolderID+"#parent"), resource(core.FolderKind, w.FolderID+" "), resource("a/b", "c"), resource(core.FolderKind, "*"),
 	} {
@@ -239,6 +246,7 @@ func TestEscalation_ByMovesAndLists(t *testing.T) {
 	thief, thiefContext := w.accountWith(t, "thief", roleGrant{"admin", second})
 	thiefToken := w.token(t, w.newKey(t, thief))
 	_, registrar := w.computeRegistrar(t, "computer", roleGrant{"admin", w.cloud()})
+
 	move := func(ctx context.Context, folder, userToken string) error {
 		return errorOf(w.admin.MoveResource(ctx, &pb.MoveResourceRequest{Resource: vm, FolderId: folder, UserIamToken: userToken}))
 	}
@@ -255,6 +263,7 @@ func TestEscalation_ByMovesAndLists(t *testing.T) {
 		Identity: &pb.AuthorizeRequest_Subject{Subject: owner}, Permission: "viewer", ResourcePath: []*pb.Resource{vm}, Consistency: latestView(),
 	}))
 	past := &pb.PastDecision{ConsistencyToken: decision.GetConsistencyToken(), DecisionTime: timestamppb.Now()}
+
 	for _, ctx := range []context.Context{thiefContext, there.ctx} {
 		list := &pb.ListAllowedResourcesRequest{Permission: "viewer", Kind: vm.GetKind(), Parent: w.organization()}
 		if got := harness.Must(w.admin.ListAllowedResources(ctx, list)); len(got.GetResources()) > 0 {
@@ -262,6 +271,7 @@ func TestEscalation_ByMovesAndLists(t *testing.T) {
 		}
 		list.Subject = owner
 		wantDenied(t, errorOf(w.admin.ListAllowedResources(ctx, list)), listBindings, w.organization())
+
 		why := &pb.ExplainAccessRequest{Permission: "viewer", Resource: vm}
 		if got := harness.Must(w.admin.ExplainAccess(ctx, why)); len(got.GetSuggestedRoles()) > 0 || len(got.GetResourcePath()) != 1 {
 			t.Errorf("got %v, want neither roles nor ancestors", got)

@@ -20,8 +20,10 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 	there := w.neighbor(t)
 	_, public := sharedKey()
 	doomed := harness.Must(w.admin.CreateOrganization(w.ctx, &pb.CreateOrganizationRequest{Name: "doomed", PublicKey: public})).GetOrganizationId()
+
 	vm := &pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm"), Parent: resource(core.FolderKind, there.folder)}
 	rejected(t, errorOf(w.admin.RegisterResource(there.ctx, vm)), "PermissionDenied CALLER_NOT_REGISTRAR")
+
 	w.run(t, []attempt{
 		{"creates organizations", func(ctx context.Context) error {
 			return errorOf(w.admin.CreateOrganization(ctx, &pb.CreateOrganizationRequest{Name: "three", PublicKey: public}))
@@ -64,6 +66,7 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 			return errorOf(w.admin.ListUsers(ctx, &pb.ListUsersRequest{OrganizationId: w.OrganizationID}))
 		}, w.ctx, there.ctx, "organization-manager.users.list", w.organization()},
 	})
+
 	harness.Must(w.admin.SetAccountScopes(w.ctx, &pb.SetAccountScopesRequest{ServiceAccountId: w.robot, Scopes: []string{"check"}}))
 	_, err := w.admin.ListAccountScopes(there.ctx, &pb.ListAccountScopesRequest{OrganizationId: w.OrganizationID})
 	wantDenied(t, err, "iam.serviceAccounts.list", w.organization())
@@ -71,6 +74,7 @@ func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
 	if len(scoped) != 1 || scoped[0].GetServiceAccountId() != there.account {
 		t.Errorf("listed %v, want only the account of the caller's organization", scoped)
 	}
+
 	// Conversely, an operator has no role in the other organization.
 	wantDenied(t, errorOf(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: there.folder})), folders+"get", resource(core.FolderKind, there.folder))
 	if got := harness.Must(w.orgs.List(there.ctx, &orgv1.ListOrganizationsRequest{})).GetOrganizations(); len(got) != 1 || got[0].GetId() != there.organization {

@@ -27,6 +27,7 @@ func TestEscalation_LeavesAnOwner(t *testing.T) {
 		op := harness.Must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: folder, Name: name}))
 		return response[*iamv1.ServiceAccount](t, op).GetId()
 	}
+
 	last := inSecond("last")
 	harness.Must(w.bind(w.ctx, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", last)))
 	lord := w.as(t, w.token(t, w.newKey(t, last)))
@@ -37,6 +38,7 @@ func TestEscalation_LeavesAnOwner(t *testing.T) {
 	harness.Must(w.bind(lord, w.cloud(), plusBinding(core.CloudOwner, "group", group)))
 	// After this, the cloud is owned only by one account and by a group.
 	harness.Must(w.bind(lord, w.cloud(), minusBinding(core.CloudOwner, "serviceAccount", w.AccountID)))
+
 	expiring := func() error {
 		return errorOf(w.accounts.Update(lord, &iamv1.UpdateServiceAccountRequest{
 			ServiceAccountId: last, ExpiresAt: timestamppb.New(time.Now().Add(time.Hour)), UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"expires_at"}},
@@ -66,11 +68,13 @@ func TestEscalation_LeavesAnOwner(t *testing.T) {
 		},
 		"delete its folder later": func() error { return errorOf(w.folders.Delete(lord, &resv1.DeleteFolderRequest{FolderId: folder})) },
 	}
+
 	for name, way := range ways {
 		if err := way(); codeOf(err) != "FailedPrecondition" {
 			t.Errorf("%s: got %v, want FailedPrecondition", name, err)
 		}
 	}
+
 	rival, _ := w.accountWith(t, "rival")
 	harness.Must(w.bind(lord, w.cloud(), plusBinding(core.CloudOwner, "serviceAccount", rival)))
 	if err := expiring(); err != nil {

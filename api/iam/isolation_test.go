@@ -41,6 +41,7 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 		"email": "ann@evil.test", "resource": []proto.Message{resource(core.FolderKind, there.folder)},
 		"revoke_filter": []proto.Message{&iamv1.RevokeFilter{SubjectId: ann}},
 	})
+
 	calls := w.calls(t)
 	names := slices.Sorted(maps.Keys(calls))
 	kinds := declaredMethodKinds()
@@ -50,6 +51,7 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 		// ListAuditEvents is left out, because it is expected to show the rejected calls.
 		return !isIAM || kinds[name] == guard.KindWrite || rpc == "ListAuditEvents"
 	})
+
 	results := func() map[string]string {
 		w.fields = ours
 		all := map[string]string{}
@@ -69,11 +71,13 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 		return all
 	}
 	before := results()
+
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(removalOrder(a), removalOrder(b)) })
 	// Order the calls so that the user exists when the other calls need it.
 	slices.SortStableFunc(names, func(a, b string) int {
 		return cmp.Compare(strings.Count(b, "/AddUser"), strings.Count(a, "/AddUser"))
 	})
+
 	for _, fields := range []map[string]any{ours, theirs} {
 		changes := 0
 		for i, name := range names {
@@ -81,6 +85,7 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 			if calls[name](there.ctx) == nil && !slices.Contains(reads, name) {
 				changes++
 			}
+
 			if i+1 < len(names) && removalOrder(names[i+1]) == removalOrder(name) {
 				// Compare what the first owner sees only twice: before the calls that remove things, and at
 				// the end.
@@ -92,6 +97,7 @@ func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
 				}
 			}
 		}
+
 		if fields["email"] != nil && changes < 10 {
 			t.Errorf("only %d calls have succeeded in the other organization", changes)
 		}

@@ -32,6 +32,7 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded") // the default of curl -d
 		return send(r)
 	}
+
 	_, text := send(harness.Must(http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+w.conn.Target()+"/openapi.json", nil)))
 	doc := harness.Must(openapi3.NewLoader().LoadFromData(text))
 	protoregistry.GlobalFiles.RangeFilesByPackage("pemba.iam.v1", func(f protoreflect.FileDescriptor) bool {
@@ -43,6 +44,7 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 				if described == nil {
 					t.Fatalf("%s is not described", path)
 				}
+
 				callers := w.callers
 				if name := string(m.Name()); !strings.HasPrefix(name, "Get") && !strings.HasPrefix(name, "List") {
 					// Skip the last caller, whose call would change data.
@@ -56,9 +58,11 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 					if json.Unmarshal(body, &got) != nil || json.Unmarshal(body, &value) != nil {
 						t.Fatalf("%s: got %s, want valid JSON", path, body)
 					}
+
 					if want := status.Code(w.call(t, ctx, path, m)); !strings.EqualFold(strings.ReplaceAll(got.Code, "_", ""), want.String()) {
 						t.Errorf("%s: %s, but gRPC answers %v", path, body, want)
 					}
+
 					response := described.Post.Responses.Status(code)
 					if response == nil {
 						response = described.Post.Responses.Default()
@@ -77,6 +81,7 @@ func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
 	if want := `\"resourcePath[0]\" must be an object, not a string`; !strings.Contains(string(rejection), want) {
 		t.Errorf("got %s, want an error with %s", rejection, want)
 	}
+
 	query := `{"subject": {"type": "serviceAccount", "id": "` + w.AccountID + `"}, "permission": "compute.instances.get",
 		"resourcePath": [{"kind": "resource-manager.folder", "id": "` + w.FolderID + `"}]}`
 	if code, body := post(pb.AccessService_Authorize_FullMethodName, query, md); code != http.StatusOK || !strings.Contains(string(body), "DECISION_ALLOWED") {

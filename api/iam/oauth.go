@@ -150,6 +150,7 @@ func (ic *interceptor) token(r *http.Request, call *core.Call) (*tokenReply, err
 	if err != nil {
 		return nil, err
 	}
+
 	reply := &tokenReply{TokenType: "Bearer"}
 	var session *core.Session
 	switch grant := form.Get("grant_type"); grant {
@@ -182,6 +183,7 @@ func (ic *interceptor) token(r *http.Request, call *core.Call) (*tokenReply, err
 	if err != nil {
 		return nil, err
 	}
+
 	reply.AccessToken = session.Token
 	reply.RefreshToken = session.RefreshToken
 	reply.ExpiresIn = max(0, session.ExpiresIn)
@@ -286,6 +288,7 @@ func tokenError(err error) *oauthError {
 	case token != nil:
 		return badRequest(invalidRequest, unsignedText)
 	}
+
 	switch e := guard.DomainError(err); e.Code() {
 	case apierr.CodeInternal, apierr.CodeDataLoss:
 		return &oauthError{status: http.StatusInternalServerError, Code: "server_error", Description: "see the server's log for details"}

@@ -48,11 +48,13 @@ func protoOperation(op *core.Operation) (*operation.Operation, error) {
 		Done:        op.Done,
 		Metadata:    result.metadata,
 	}
+
 	// Yandex Cloud's Operation message has no field for the impersonator, so add the impersonator to the
 	// description.
 	if op.Impersonator != (core.Subject{}) {
 		out.Description += ", impersonated by " + op.Impersonator.String()
 	}
+
 	switch {
 	case !op.Done:
 		return out, nil
@@ -60,6 +62,7 @@ func protoOperation(op *core.Operation) (*operation.Operation, error) {
 		out.Result = &operation.Operation_Error{Error: &status.Status{Code: int32(code.Code_CANCELLED), Message: "the operation was canceled before it started"}}
 		return out, nil
 	}
+
 	response, err := anypb.New(result.response)
 	if err != nil {
 		return nil, &authz.Error{Reason: apierr.Internal, Message: "encode an operation's response", Err: err}

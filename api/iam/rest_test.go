@@ -262,17 +262,20 @@ func TestREST_MatchesGRPC(t *testing.T) {
 		"type": "serviceAccount", "issuer": "https://issuer.example", "jwks_url": "https://issuer.example/keys",
 		"scopes": "yc.logging.write", "policy": "", "filter": "", "page_token": "",
 	}
+
 	methods := restMethods(t)
 	// Resources are first created, then used, and finally deleted.
 	order := func(m protoreflect.MethodDescriptor) int {
 		return strings.Count(string(m.Name()), "Delete") - strings.Count(string(m.Name()), "Create")
 	}
 	slices.SortStableFunc(methods, func(a, b protoreflect.MethodDescriptor) int { return cmp.Compare(order(a), order(b)) })
+
 	succeeded := 0
 	for i, m := range methods {
 		known["name"] = fmt.Sprintf("rest-%d", i)
 		known["resource_id"] = known[idField(strings.TrimSuffix(string(m.Parent().Name()), "Service"))]
 		known["id"] = known["service_account_id"]
+
 		for _, token := range []string{"Bearer " + w.token(t, w.key), ""} {
 			request := newMessage(t, m.Input())
 			fill(request.ProtoReflect(), func(f protoreflect.FieldDescriptor) string {
@@ -282,6 +285,7 @@ func TestREST_MatchesGRPC(t *testing.T) {
 				return "unknown"
 			})
 			fit(request.ProtoReflect())
+
 			key := fmt.Sprint("key-", i)
 			ctx := metadata.AppendToOutgoingContext(deadline(t), idempotencyHeader, key)
 			r := restRequest(t, w.conn.Target(), m, request)
@@ -290,6 +294,7 @@ func TestREST_MatchesGRPC(t *testing.T) {
 				ctx = metadata.AppendToOutgoingContext(ctx, "authorization", token)
 				r.Header.Set("Authorization", token)
 			}
+
 			want, got := newMessage(t, m.Output()), newMessage(t, m.Output())
 			err := w.conn.Invoke(ctx, nameOf(m), request, want)
 			learn(known, want.ProtoReflect())
@@ -299,6 +304,7 @@ func TestREST_MatchesGRPC(t *testing.T) {
 				succeeded++
 				err = w.conn.Invoke(ctx, nameOf(m), request, want)
 			}
+
 			if code != httpCodes[status.Code(err)] {
 				t.Errorf("%s: got %d %s, want %v", m.FullName(), code, body, err)
 				continue
@@ -307,10 +313,12 @@ func TestREST_MatchesGRPC(t *testing.T) {
 				sameError(t, m, status.Convert(err).Proto(), body)
 				continue
 			}
+
 			succeeded++
 			if err := protojson.Unmarshal(body, got); err != nil {
 				t.Errorf("%s: %s: %v", m.FullName(), body, err)
 			}
+
 			// A page token contains the time of its call, so only its presence is compared.
 			for _, reply := range []protoreflect.Message{want.ProtoReflect(), got.ProtoReflect()} {
 				if f := reply.Descriptor().Fields().ByName("next_page_token"); f != nil && reply.Has(f) {
@@ -322,6 +330,7 @@ func TestREST_MatchesGRPC(t *testing.T) {
 			}
 		}
 	}
+
 	if succeeded < 70 {
 		t.Errorf("only %d calls succeeded, want at least 70", succeeded)
 	}

@@ -192,6 +192,7 @@ func (a *memberAccess) ways() []way {
 			return s.UpdateBindings(ctx, owner, on, []core.BindingDelta{{Remove: true, Binding: core.Binding{RoleID: role, Subject: a.account}}})
 		}
 	}
+
 	return []way{
 		{"revoke a token", func() (any, error) { return s.RevokeToken(ctx, &core.Call{}, a.spareToken) }},
 		{"remove her role", unbind(a.organization, a.role)},

@@ -93,6 +93,7 @@ func compileField(f protoreflect.FieldDescriptor, known map[protoreflect.FullNam
 		length:   countSpan(extension[string](options, cloud.E_Length)),
 		size:     countSpan(extension[string](options, cloud.E_Size)),
 	}
+
 	value := extension[string](options, cloud.E_Value)
 	element := f
 	if f.IsMap() {
@@ -101,6 +102,7 @@ func compileField(f protoreflect.FieldDescriptor, known map[protoreflect.FullNam
 			r.key = &fieldRules{field: f.MapKey(), pattern: compilePattern(k.GetPattern()), length: countSpan(k.GetLength())}
 		}
 	}
+
 	// The syntax of the value option depends on the type of the field's elements.
 	switch m := element.Message(); {
 	case m == nil:

@@ -43,6 +43,7 @@ func Vendor(c Config) []Mounted {
 	for _, k := range bindingOnlyKinds {
 		services = append(services, ic.bindingOnlyService(k))
 	}
+
 	for i := range services {
 		services[i].MaxRequestBytes = maxRequest
 	}

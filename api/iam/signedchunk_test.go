@@ -33,6 +33,7 @@ func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 	ephemeral := harness.Must(awscompatibility.NewTemporaryAccessKeyServiceClient(s.conn).CreateEphemeral(s.ctx,
 		&awscompatibility.CreateEphemeralAccessKeyRequest{SessionName: "test"}))
 	key := [3]string{static.GetAccessKey().GetKeyId(), static.GetSecret()}
+
 	upload := func(content []byte, withTrailer bool, change func([]byte) []byte) error {
 		t.Helper()
 		r := harness.Must(http.NewRequestWithContext(s.service, http.MethodPut, "http://storage/b/k", bytes.NewReader(content)))
@@ -40,11 +41,13 @@ func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 			sum := sha256.Sum256(content)
 			r.Trailer = http.Header{"x-amz-checksum-sha256": {base64.StdEncoding.EncodeToString(sum[:])}}
 		}
+
 		// Sign an upload so long ago that its signature has expired while the upload is in progress.
 		r = signer.StreamingSignV4(r, key[0], key[1], key[2], "ru-central1", int64(len(content)), time.Now().UTC().Add(-time.Hour), closableHash{sha256.New()})
 		if change != nil {
 			r.Body = io.NopCloser(bytes.NewReader(change(harness.Must(io.ReadAll(r.Body)))))
 		}
+
 		if _, err := sigv4.ReadWith(r, s.access); err != nil {
 			return err
 		}
@@ -55,6 +58,7 @@ func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 		}
 		return err
 	}
+
 	if err := upload(make([]byte, (maxChunks+1)*chunk), false, nil); err != nil {
 		t.Error("more chunks than one call verifies:", err)
 	}
@@ -64,6 +68,7 @@ func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 		copy(body[bytes.LastIndex(body, []byte("-signature"))+len("-signature="):], "0000000000000000")
 		return body
 	}
+
 	for _, key = range [][3]string{key, {ephemeral.GetAccessKeyId(), ephemeral.GetSecret(), ephemeral.GetSessionToken()}} {
 		for _, withTrailer := range []bool{false, true} {
 			for _, size := range []int{0, 1, chunk + 1} {
@@ -71,6 +76,7 @@ func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 					t.Errorf("%d bytes, trailer %v: %v", size, withTrailer, err)
 				}
 			}
+
 			for name, change := range map[string]func([]byte) []byte{
 				"data":      func(body []byte) []byte { body[1000] = 'z'; return body },
 				"signature": changeLastSignature,
@@ -85,10 +91,12 @@ func TestVerifyChunks_AcceptsOnlyTheSignedBody(t *testing.T) {
 			}
 		}
 	}
+
 	key[1] = "another secret"
 	if err := upload(content, false, nil); !errors.Is(err, sigv4.ErrBody) {
 		t.Error("another secret:", err)
 	}
+
 	g := signedNow(static.GetAccessKey().GetKeyId(), static.GetSecret(), "")
 	failed(t, errorOf(s.access.VerifyChunks(s.service, &pb.VerifyChunksRequest{Signature: g, PreviousSignature: g.GetSignature()})),
 		"InvalidArgument INVALID_FIELD")

@@ -45,6 +45,7 @@ func parseSpan(text string, parse func(string) (int64, error)) *span {
 	if text == "" {
 		return nil
 	}
+
 	bound := func(digits string) int64 {
 		n, err := parse(digits)
 		if err != nil {
@@ -52,6 +53,7 @@ func parseSpan(text string, parse func(string) (int64, error)) *span {
 		}
 		return n
 	}
+
 	s := &span{min: math.MinInt64, max: math.MaxInt64, text: text}
 	switch {
 	case strings.HasPrefix(text, "<="):

@@ -112,6 +112,7 @@ func TestTable_ViewingAndAccounts(t *testing.T) {
 	harness.Must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))
 	name := fresh("made")
 	_, public := sharedKey()
+
 	w.rows(t, []tableRow{
 		{"view an account", robot, "iam.serviceAccounts.user viewer iam.viewer iam.serviceAccounts.admin" + allPowerful,
 			"compute.viewer resource-manager.viewer vpc.admin", func(ctx context.Context) error {
@@ -161,6 +162,7 @@ func TestTable_ViewingAndAccounts(t *testing.T) {
 				return errorOf(w.keys.Delete(ctx, &iamv1.DeleteKeyRequest{KeyId: made.GetKeyId()}))
 			}},
 	})
+
 	// An account can be deleted only once, so each role gets an account of its own.
 	for _, role := range strings.Fields("viewer iam.serviceAccounts.user iam.serviceAccounts.keyAdmin editor iam.serviceAccounts.admin") {
 		id := w.newAccount(t, name())
@@ -182,6 +184,7 @@ func TestTable_Grants(t *testing.T) {
 	harness.Must(w.admin.RegisterResource(w.ctx, &pb.RegisterResourceRequest{Resource: vm, Parent: w.folder()}))
 	viewer := []*access.AccessBindingDelta{added("viewer", "userAccount", ann)}
 	const less = "editor viewer auditor iam.editor compute.editor resource-manager.editor"
+
 	rows := []tableRow{
 		{"add a user to a cloud", w.cloud(), "admin iam.admin resource-manager.admin organization-manager.admin " + core.CloudOwner,
 			less + " compute.admin", func(ctx context.Context) error {
@@ -200,6 +203,7 @@ func TestTable_Grants(t *testing.T) {
 				return errorOf(w.tokens.CreateForServiceAccount(ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot}))
 			}},
 	}
+
 	// Granting roles on a cloud is covered above.
 	for _, on := range []*pb.Resource{w.folder(), robot, vm} {
 		rows = append(rows,
@@ -217,6 +221,7 @@ func TestTable_Grants(t *testing.T) {
 				}})
 	}
 	w.rows(t, rows)
+
 	// Replacing all bindings removes the caller's own role if the request does not list it.
 	id, ctx := w.accountWith(t, "setter", roleGrant{"admin", robot})
 	harness.Must(w.accounts.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{
@@ -224,6 +229,7 @@ func TestTable_Grants(t *testing.T) {
 	}))
 	_, err := w.accounts.SetAccessBindings(w.robotContext, &access.SetAccessBindingsRequest{ResourceId: w.robot})
 	wantDenied(t, err, accounts+updateOfBindings, robot)
+
 	harness.Must(w.accounts.SetAccessBindings(ctx, &access.SetAccessBindingsRequest{ResourceId: w.robot}))
 	_, err = w.accounts.UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{ResourceId: w.robot, AccessBindingDeltas: viewer})
 	wantDenied(t, err, accounts+updateOfBindings, robot)

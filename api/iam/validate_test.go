@@ -52,6 +52,7 @@ func TestRules_AreThoseOfTheProtoFiles(t *testing.T) {
 		}
 		return out
 	}
+
 	for _, c := range []struct {
 		name string
 		// want is the field that the error must name.

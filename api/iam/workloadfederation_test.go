@@ -27,6 +27,7 @@ func TestWorkloadFederations_Lifecycle(t *testing.T) {
 	if diff := cmp.Diff(want, response[*oidcv1.Federation](t, op), protocmp.Transform()); diff != "" {
 		t.Errorf("created (-want +got):\n%s", diff)
 	}
+
 	op = harness.Must(federations.Update(s.ctx,
 		&oidcv1.UpdateFederationRequest{FederationId: want.GetId(), Disabled: true, Name: "ignored", UpdateMask: mask("disabled")}))
 	want.Enabled = false
@@ -50,6 +51,7 @@ func TestWorkloadFederations_Lifecycle(t *testing.T) {
 	if diff := cmp.Diff(made, response[*workloadv1.FederatedCredential](t, op), protocmp.Transform()); diff != "" {
 		t.Errorf("linked (-want +got):\n%s", diff)
 	}
+
 	if diff := cmp.Diff(made, harness.Must(credentials.Get(s.ctx, &workloadv1.GetFederatedCredentialRequest{FederatedCredentialId: made.GetId()})),
 		protocmp.Transform()); diff != "" {
 		t.Errorf("read (-want +got):\n%s", diff)
@@ -58,11 +60,14 @@ func TestWorkloadFederations_Lifecycle(t *testing.T) {
 		&workloadv1.ListFederatedCredentialsRequest{ServiceAccountId: robot})); len(got.GetFederatedCredentials()) != 1 {
 		t.Errorf("listed %v, want 1 credential", got)
 	}
+
 	_, err := credentials.Create(s.ctx, link)
 	rejected(t, err, "AlreadyExists RESOURCE_ALREADY_EXISTS")
+
 	response[*emptypb.Empty](t, harness.Must(credentials.Delete(s.ctx, &workloadv1.DeleteFederatedCredentialRequest{FederatedCredentialId: made.GetId()})))
 	_, err = credentials.Get(s.ctx, &workloadv1.GetFederatedCredentialRequest{FederatedCredentialId: made.GetId()})
 	rejected(t, err, "NotFound RESOURCE_NOT_FOUND")
+
 	response[*emptypb.Empty](t, harness.Must(federations.Delete(s.ctx, &oidcv1.DeleteFederationRequest{FederationId: want.GetId()})))
 	_, err = federations.Get(s.ctx, &oidcv1.GetFederationRequest{FederationId: want.GetId()})
 	rejected(t, err, "NotFound RESOURCE_NOT_FOUND")

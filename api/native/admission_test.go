@@ -159,6 +159,7 @@ func TestAdmission_ActiveStreamsEndWithTheirKey(t *testing.T) {
 	if _, err := f.schemas.WriteSchema(ctx, &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 		t.Fatal(err)
 	}
+
 	var texts []string
 	// Write more tuples than fit into the flow control window of a stream.
 	for i := range 10_000 {
@@ -167,6 +168,7 @@ func TestAdmission_ActiveStreamsEndWithTheirKey(t *testing.T) {
 	if _, err := f.tuples.Write(ctx, &pembav1.WriteRequest{Updates: updates(t, pembav1.Update_OPERATION_TOUCH, texts...)}); err != nil {
 		t.Fatal(err)
 	}
+
 	watch, err := f.tuples.Watch(ctx, &pembav1.WatchRequest{})
 	if err != nil {
 		t.Fatal(err)
@@ -174,6 +176,7 @@ func TestAdmission_ActiveStreamsEndWithTheirKey(t *testing.T) {
 	if _, err := watch.Recv(); err != nil {
 		t.Fatal(err)
 	}
+
 	checks, err := f.permissions.StreamCheck(ctx)
 	if err == nil {
 		err = checks.Send(streamRequest(t, 1, "doc:1#view@user:ann", nil))
@@ -184,6 +187,7 @@ func TestAdmission_ActiveStreamsEndWithTheirKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	export, err := f.tuples.Export(ctx, &pembav1.ExportRequest{})
 	if err != nil {
 		t.Fatal(err)
@@ -191,10 +195,12 @@ func TestAdmission_ActiveStreamsEndWithTheirKey(t *testing.T) {
 	for used(s, guard.LimitReads) == 0 && ctx.Err() == nil {
 		runtime.Gosched()
 	}
+
 	keys.revoked.Store(true)
 	for used(s, guard.LimitReads)+used(s, guard.LimitStreams) > 0 && ctx.Err() == nil {
 		runtime.Gosched()
 	}
+
 	for name, receive := range map[string]func() error{
 		"watch":  func() error { _, err := watch.Recv(); return err },
 		"checks": func() error { _, err := checks.Recv(); return err },

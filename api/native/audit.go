@@ -39,6 +39,7 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 	if err != nil {
 		return err
 	}
+
 	ctx := stream.Context()
 	if query.Limit > 0 {
 		page, err := s.service.Audit(ctx, query)
@@ -47,6 +48,7 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 		}
 		return stream.Send(AuditResponse(page, r))
 	}
+
 	var missing []string
 	for lastSent := (time.Time{}); ; {
 		guard.SetResumeToken(ctx, query.From)
@@ -54,6 +56,7 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 		if err != nil {
 			return err
 		}
+
 		// Skip empty pages unless there is a reason to send one: a heartbeat is due, the stream is ending, or
 		// the set of unreachable nodes has changed.
 		isLast := page.End && !r.GetFollow()
@@ -65,6 +68,7 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 			lastSent = time.Now()
 			missing = page.Missing
 		}
+
 		query.From = page.Next
 		if !page.End {
 			continue
@@ -88,6 +92,7 @@ func auditQueryOf(r *pembav1.ReadAuditTrailRequest) (audit.Query, error) {
 	case r.GetFollow() && (q.NewestFirst || q.Limit > 0):
 		return q, invalid("follow", "true", "omit newest_first and limit")
 	}
+
 	if r.GetObject() != nil {
 		o := objectOf(r.GetObject())
 		if err := o.Validate("object"); err != nil {
@@ -95,6 +100,7 @@ func auditQueryOf(r *pembav1.ReadAuditTrailRequest) (audit.Query, error) {
 		}
 		q.Object = o.String()
 	}
+
 	for _, f := range []struct {
 		name      string
 		timestamp *timestamppb.Timestamp
@@ -180,10 +186,12 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 		MetadataJson:     r.Metadata,
 		CorrelationId:    r.CorrelationID,
 	}
+
 	if r.Kind == audit.Write {
 		out.MetadataComplete = !r.IsMetadataCut
 		out.ContextsComplete = !r.HasOmittedContexts
 	}
+
 	// Count is positive only in records that describe API calls.
 	if r.Count > 0 {
 		out.Call = &pembav1.AuditCall{NodeId: r.Node, Method: r.Method, CodeName: r.Code, ErrorReason: r.Reason, Message: r.Message, Count: uint64(r.Count)}
@@ -193,6 +201,7 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 	} else {
 		out.ChangeReason = r.Reason
 	}
+
 	if r.Kind == audit.TimeChange {
 		out.TimeResetMessage = r.Message
 	}

@@ -169,6 +169,7 @@ func TestBadInput_Write(t *testing.T) {
 	f := openWith(t, "doc:readme#viewer@user:ann")
 	since := f.touch(t, "doc:a#viewer@user:bob")
 	f.touch(t, "doc:a#viewer@user:cid")
+
 	one := func(text string, preconditions ...*pembav1.Precondition) func(*testing.T) error {
 		return func(t *testing.T) error {
 			_, err := f.tuples.Write(deadline(t), &pembav1.WriteRequest{
@@ -185,6 +186,7 @@ func TestBadInput_Write(t *testing.T) {
 		}
 	}
 	valid := updates(t, pembav1.Update_OPERATION_TOUCH, "doc:new#viewer@user:ann")
+
 	requireRejections(t, []rejection{
 		{"nothing", write(&pembav1.WriteRequest{}), rejected("MISSING_FIELD", "updates")},
 		{"too many", write(&pembav1.WriteRequest{Updates: make([]*pembav1.Update, authz.MaxUpdates+1)}), rejected("REQUEST_TOO_LARGE/item_count", "updates")},

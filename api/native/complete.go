@@ -36,6 +36,7 @@ func (s *consoleServer) CompleteId(ctx context.Context, r *internalpb.CompleteId
 	if err != nil {
 		return nil, err
 	}
+
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())
 	if err != nil {
 		return nil, err
@@ -49,6 +50,7 @@ func (s *consoleServer) CompleteId(ctx context.Context, r *internalpb.CompleteId
 	if err != nil {
 		return nil, withConsistencyField(err, consistency)
 	}
+
 	reply := &internalpb.CompleteIdResponse{Complete: !c.HasMore && !c.IsTruncated, ScanComplete: !c.IsTruncated, ConsistencyToken: c.Token}
 	for _, o := range c.Objects {
 		reply.Objects = append(reply.Objects, &pembav1.Object{Type: o.Type, Id: o.ID})

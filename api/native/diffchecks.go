@@ -54,6 +54,7 @@ func diffChecksRequestOf(ctx context.Context, r *pembav1.DiffChecksRequest) (req
 	case n > authz.MaxBulkChecks:
 		return request, tooMany("checks", n, authz.MaxBulkChecks)
 	}
+
 	request = authz.DiffChecksRequest{Source: r.GetSchema(), Timeout: diffChecksTime}
 	for i, c := range r.GetChecks() {
 		if c.GetItem() == nil {
@@ -62,6 +63,7 @@ func diffChecksRequestOf(ctx context.Context, r *pembav1.DiffChecksRequest) (req
 		if err := authz.Yield(ctx); err != nil {
 			return request, err
 		}
+
 		q, err := queryOf("item.context_json", c.GetItem())
 		if err != nil {
 			return request, withFieldPrefix(elementPath("checks", i), err)
@@ -73,6 +75,7 @@ func diffChecksRequestOf(ctx context.Context, r *pembav1.DiffChecksRequest) (req
 		request.Queries = append(request.Queries, q)
 		request.Contextual = append(request.Contextual, contextual)
 	}
+
 	request.Consistency, err = consistencyOf(r.GetConsistency())
 	return request, err
 }

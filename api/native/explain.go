@@ -26,6 +26,7 @@ func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest)
 	if err != nil {
 		return nil, err
 	}
+
 	var reply *pembav1.ExpandResponse
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())
 	if err != nil {
@@ -106,6 +107,7 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 		return nil, err
 	}
 	request.Model.ID = r.GetOpenfgaModelId()
+
 	tenant, err := s.service.Tenant(ctx, r.GetCheck().GetTenant())
 	if err != nil {
 		return nil, withFieldPrefix("check", err)
@@ -121,6 +123,7 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 		err = withFieldPrefix("check", withConsistencyField(err, request.Consistency))
 		return nil, withFieldRenamed(err, "check.model", "openfga_model_id")
 	}
+
 	e.Why.Root.Cut(maxLevels)
 	var text strings.Builder
 	if err := e.Why.WriteText(&text); err != nil {
@@ -139,18 +142,21 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	if !e.AuditStartTime.IsZero() {
 		reply.AuditStartTime = timestamppb.New(e.AuditStartTime)
 	}
+
 	// If the check has failed, the reply has the explanation and the error, but no decision.
 	if e.Err != nil {
 		reply.Result.Decision = pembav1.Decision_DECISION_UNSPECIFIED
 		reply.Error = s.itemError("check", e.Err)
 		return reply, nil
 	}
+
 	if e.IsSufficient {
 		reply.SufficientTuples = &pembav1.SufficientTuples{}
 		for _, t := range e.Sufficient {
 			reply.SufficientTuples.Tuples = append(reply.SufficientTuples.Tuples, tuplepb.Tuple(t))
 		}
 	}
+
 	// MinInt64 and MaxInt64 mean that the decision's validity period has no start or no end, respectively.
 	if e.Since != math.MinInt64 {
 		reply.ValidStartTime = timestamppb.New(time.Unix(0, e.Since))

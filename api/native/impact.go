@@ -48,6 +48,7 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 		return nil, err
 	}
 	request := authz.PreviewRequest{Updates: write.Updates, AllowOlderModels: r.GetAllowOlderModels(), PrivatePermission: r.GetPrivatePermission()}
+
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())
 	if err != nil {
 		return nil, err
@@ -56,6 +57,7 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 	if err != nil {
 		return nil, err
 	}
+
 	reply := &pembav1.PreviewWriteResponse{Impacts: protoImpact(&p.Impact), Text: p.Impact.String(), Complete: p.Impact.IsComplete(), ConsistencyToken: p.Token}
 	for _, i := range p.Unchanged {
 		reply.UnchangedUpdateIndexes = append(reply.UnchangedUpdateIndexes, uint32(i))
@@ -65,6 +67,7 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 		reply.LiftedBanIndexes = append(reply.LiftedBanIndexes, uint32(i))
 		reply.Text += "warning: this lifts the ban " + write.Updates[i].Tuple.Key().String() + "\n"
 	}
+
 	for _, k := range p.Kept {
 		kept := &pembav1.KeptAccess{
 			Object:     tuplepb.Object(k.Object),

@@ -26,6 +26,7 @@ func (s *tupleServer) Import(stream importStream) error {
 	if err != nil {
 		return err
 	}
+
 	run, err := s.service.Import(ctx, guard.CallerOf(ctx), start.GetTenant(), authz.ImportRequest{
 		ID:               start.GetImportId(),
 		Resume:           start.GetResume(),
@@ -39,12 +40,14 @@ func (s *tupleServer) Import(stream importStream) error {
 		run.Abandon(ctx)
 		return err
 	}
+
 	// A batch stays charged to the caller's memory budget until it is durable. This channel queues the charge
 	// for each pending batch, oldest first. It needs room for a full import window and two more batches: the
 	// one being added and the one being waited for.
 	kept := make(chan int64, authz.ImportWindow+2)
 	received := make(chan error, 1)
 	go func() { received <- receiveBatches(ctx, stream, start, run, kept) }()
+
 	err = s.reportImport(ctx, stream, run, kept)
 	if err == nil {
 		err = <-received

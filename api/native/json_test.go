@@ -328,6 +328,7 @@ func TestJSON_EveryMethodMatchesGRPC(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		methods := d.(protoreflect.ServiceDescriptor).Methods()
 		for i := range methods.Len() {
 			m := jsonMethod{MethodDescriptor: methods.Get(i), path: "/" + s.ServiceName + "/" + string(methods.Get(i).Name())}
@@ -336,6 +337,7 @@ func TestJSON_EveryMethodMatchesGRPC(t *testing.T) {
 			if m.IsStreamingClient() {
 				continue
 			}
+
 			served++
 			if strings.HasPrefix(m.path, "/pemba.v1.") {
 				public++
@@ -343,6 +345,7 @@ func TestJSON_EveryMethodMatchesGRPC(t *testing.T) {
 			if !ok {
 				t.Errorf("there is no request for %s", m.path)
 			}
+
 			want := m.overGRPC(t, f.conn)
 			if want.Error == "" {
 				succeeded++
@@ -350,6 +353,7 @@ func TestJSON_EveryMethodMatchesGRPC(t *testing.T) {
 			if got := m.asPlainJSON(t, url, "*/*"); got.Error != want.Error || len(got.Messages) > 1 || (len(want.Messages) == 1 && !cmp.Equal(want, got)) {
 				t.Errorf("%s, one document (-gRPC +got):\n%s", m.path, cmp.Diff(want, got))
 			}
+
 			for name, got := range map[string]outcome{
 				"plain JSON": m.asPlainJSON(t, url, jsonLines),
 				"Connect":    m.withConnect(t, url),
@@ -362,6 +366,7 @@ func TestJSON_EveryMethodMatchesGRPC(t *testing.T) {
 			}
 		}
 	}
+
 	doc, err := described()
 	if err != nil {
 		t.Fatal(err)
@@ -374,6 +379,7 @@ func TestJSON_EveryMethodMatchesGRPC(t *testing.T) {
 	if paths := slices.DeleteFunc(doc.Paths.InMatchingOrder(), func(p string) bool { return strings.HasPrefix(p, "/pemba.iam.v1.") }); len(paths) != public {
 		t.Errorf("%d public methods are served, but others are described: %v", public, paths)
 	}
+
 	if served != len(jsonRequests) || succeeded < 15 {
 		t.Errorf("%d methods are served, and %d calls succeeded, want %d and at least 15", served, succeeded, len(jsonRequests))
 	}

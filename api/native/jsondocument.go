@@ -133,6 +133,7 @@ func (f *jsonField) add(value json.RawMessage, isFull bool) (added int, err erro
 		added = -len(f.parts[0])
 		f.parts = f.parts[:0]
 	}
+
 	f.parts = append(f.parts, value)
 	return added + len(value), nil
 }

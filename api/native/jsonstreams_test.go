@@ -51,11 +51,13 @@ func TestJSON_EveryStreamDocumentEqualsItsMergedMessages(t *testing.T) {
 	for i := range members {
 		members[i] = fmt.Sprintf("group:staff#member@user:u%d", i)
 	}
+
 	// restore writes what the deletions below delete, so that each call has the same effect.
 	restore := func() {
 		f.touch(t, append(members, "doc:c#owner@user:u1", "doc:d#banned@user:u1", "doc:d#viewer@user:*")...)
 	}
 	restore()
+
 	harness.Must(f.tenants.CreateTenant(deadline(t), &pembav1.CreateTenantRequest{Name: "empty"}))
 	harness.Must(f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Tenant: "empty", Schema: testSchema}))
 	const leaver = `"subject": {"type": "user", "id": "u1"}`
@@ -70,6 +72,7 @@ func TestJSON_EveryStreamDocumentEqualsItsMergedMessages(t *testing.T) {
 	for _, method := range []string{"TupleService/Watch", "ReplicationService/Replicate", "TupleService/Import", "PermissionService/StreamCheck"} {
 		delete(untested, method)
 	}
+
 	for _, c := range []struct {
 		method, request string
 		minMessages     int
@@ -100,11 +103,13 @@ func TestJSON_EveryStreamDocumentEqualsItsMergedMessages(t *testing.T) {
 				harness.NoError(t, protojson.Unmarshal(text, message))
 				return message
 			}
+
 			restore()
 			reply, lines := m.post(t, url, jsonLines)
 			if reply.StatusCode != http.StatusOK || bytes.Count(lines, []byte("\n")) < c.minMessages {
 				t.Fatalf("got the status %d and %.300s, want at least %d messages", reply.StatusCode, lines, c.minMessages)
 			}
+
 			// Two calls differ in their tokens and times, so first merge exactly these messages.
 			document := newJSONDocument(streamResponses[m.path])
 			var messages []*dynamicpb.Message
@@ -114,12 +119,14 @@ func TestJSON_EveryStreamDocumentEqualsItsMergedMessages(t *testing.T) {
 				messages = append(messages, decode(l.Result))
 				harness.Must(document.add(l.Result))
 			}
+
 			var text bytes.Buffer
 			harness.NoError(t, document.writeTo(&text))
 			want := mergeStream(messages)
 			if got := decode(text.Bytes()); !proto.Equal(want, got) {
 				t.Errorf("the document (-messages +got):\n%s", cmp.Diff(want, got, protocmp.Transform()))
 			}
+
 			// The document of another call has the same fields.
 			restore()
 			got := dynamicpb.NewMessage(streamResponses[m.path])
@@ -132,6 +139,7 @@ func TestJSON_EveryStreamDocumentEqualsItsMergedMessages(t *testing.T) {
 			})
 		})
 	}
+
 	if len(untested) > 0 {
 		t.Errorf("there is no case for %v", untested)
 	}

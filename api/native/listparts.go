@@ -35,6 +35,7 @@ func sendList[R any](ctx context.Context, list *authz.List, request listRequest,
 		}
 		return send(nil, n)
 	}
+
 	var n authz.ListCount
 	var part listPart[R]
 	var sendErr error
@@ -54,6 +55,7 @@ func sendList[R any](ctx context.Context, list *authz.List, request listRequest,
 	case err != nil:
 		return err
 	}
+
 	return send(part.take(), n)
 }
 

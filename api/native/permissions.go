@@ -18,6 +18,7 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 	if r.GetSubject() == nil {
 		return nil, missing("subject", "set it to the subject to check")
 	}
+
 	request := authz.CheckRequest{}
 	request.Object = objectOf(r.GetObject())
 	request.Subject = subjectOf(r.GetSubject())
@@ -27,10 +28,12 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 	if err != nil {
 		return nil, err
 	}
+
 	a, err := s.service.ListPermissions(ctx, r.GetTenant(), request, includeOf(r))
 	if err != nil {
 		return nil, withConsistencyField(err, request.Consistency)
 	}
+
 	reply := &pembav1.ListPermissionsResponse{
 		ConsistencyToken: a.Token,
 		DecisionTime:     timestamppb.New(time.Unix(0, a.Time)),

@@ -39,6 +39,7 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 	if err != nil {
 		return err
 	}
+
 	request := authz.ReadRequest{Filter: filter, Limit: int(r.GetLimit()), IncludeExpired: r.GetIncludeExpired()}
 	request.Selection = authz.Selection{IDs: r.GetFilter().GetIds(), SubjectIDs: r.GetFilter().GetSubject().GetIds(), Relations: r.GetFilter().GetRelations()}
 	request.Cursor, err = cursorOf(r.GetCursor())
@@ -49,6 +50,7 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 	if err != nil {
 		return err
 	}
+
 	ctx := stream.Context()
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())
 	if err != nil {
@@ -58,6 +60,7 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 	if err != nil {
 		return withConsistencyField(err, request.Consistency)
 	}
+
 	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
 		return stream.Send(&pembav1.ReadResponse{Tuples: tuples, ConsistencyToken: reading.Token, Cursor: cursor})
 	})
@@ -78,6 +81,7 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 	if err != nil {
 		return err
 	}
+
 	ctx := stream.Context()
 	request := authz.ReadRequest{Filter: filter, Consistency: consistency, Cursor: cursor}
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())
@@ -88,6 +92,7 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 	if err != nil {
 		return withConsistencyField(err, consistency)
 	}
+
 	schema, constraints := reading.Schema, protoConstraints(reading.Constraints)
 	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
 		reply := &pembav1.ExportResponse{Schema: schema, Constraints: constraints, Tuples: tuples, ConsistencyToken: reading.Token, Cursor: cursor}
@@ -144,6 +149,7 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 		AllowBroadFilter: r.GetAllowBroadFilter(),
 		Metadata:         r.GetMetadataJson(),
 	}
+
 	ctx := stream.Context()
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())
 	if err != nil {

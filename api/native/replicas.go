@@ -40,6 +40,7 @@ type replicationServer struct {
 func (s *replicationServer) Replicate(stream grpc.BidiStreamingServer[internalpb.ReplicateRequest, internalpb.ReplicateResponse]) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
+
 	first, err := stream.Recv()
 	if err != nil {
 		return err
@@ -49,11 +50,13 @@ func (s *replicationServer) Replicate(stream grpc.BidiStreamingServer[internalpb
 	if err != nil {
 		return err
 	}
+
 	replica, err := s.service.OpenReplica(ctx, guard.CallerOf(ctx), first.GetStart().GetTenant(), request)
 	if err != nil {
 		return err
 	}
 	defer replica.Close()
+
 	replica.Ping(ctx, first.GetPing())
 	// Receive pings until the stream ends.
 	go func() {
@@ -66,6 +69,7 @@ func (s *replicationServer) Replicate(stream grpc.BidiStreamingServer[internalpb
 			replica.Ping(ctx, r.GetPing())
 		}
 	}()
+
 	for {
 		part, err := replica.Next(ctx)
 		if err != nil {
@@ -109,6 +113,7 @@ func replicaRequestOf(r *internalpb.ReplicateStart) (authz.ReplicaRequest, error
 	case len(request.Permissions) > maxReplicaPermissions:
 		return request, tooMany("start.permissions", len(request.Permissions), maxReplicaPermissions)
 	}
+
 	for i, p := range request.Permissions {
 		if typ, name, ok := strings.Cut(p, "#"); !ok || !tuple.ValidType(typ) || !tuple.ValidName(name) {
 			return request, invalid(elementPath("start.permissions", i), p, "TYPE#PERMISSION, for example document#view")
@@ -136,6 +141,7 @@ func sendReplicaPart(send func(any) error, part *authz.ReplicaPart) error {
 		}
 		return err
 	}
+
 	reply := &internalpb.ReplicateResponse{ConsistencyToken: part.Token}
 	if part.First || part.Snapshot != nil {
 		reply.Snapshot = &internalpb.ReplicateSnapshot{First: part.First, ObjectTypes: part.Types, Data: part.Snapshot}
@@ -146,6 +152,7 @@ func sendReplicaPart(send func(any) error, part *authz.ReplicaPart) error {
 	if part.Counted {
 		reply.TupleCount = proto.Uint64(uint64(part.Tuples))
 	}
+
 	if part.Ping != 0 {
 		reply.Ping = part.Ping
 		reply.Age = durationpb.New(part.Age)
@@ -177,6 +184,7 @@ func encodeChanges(c *authz.ReplicaChanges) ([]codec.Encoded, error) {
 			reply = &internalpb.ReplicateResponse{}
 			freeBytes = replicaMessageBytes
 		}
+
 		for _, r := range c.Revisions {
 			// A revision that does not fit into the current message is split across messages.
 			for len(r.Entry) > freeBytes {
@@ -187,6 +195,7 @@ func encodeChanges(c *authz.ReplicaChanges) ([]codec.Encoded, error) {
 			reply.Revisions = append(reply.Revisions, &internalpb.ReplicateRevision{Revision: r.Revision, Entry: r.Entry, Complete: true})
 			freeBytes -= len(r.Entry)
 		}
+
 		reply.ConsistencyToken = c.Token
 		if c.Counted {
 			reply.TupleCount = proto.Uint64(uint64(c.Tuples))

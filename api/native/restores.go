@@ -27,6 +27,7 @@ func (s *migrationServer) BeginRestore(ctx context.Context, r *internalpb.BeginR
 	if st := r.GetStore(); st != nil {
 		request.OpenFGAStore = &authz.OpenFGAStoreInfo{Name: st.GetName(), Created: st.GetCreateTime().AsTime()}
 	}
+
 	for _, given := range r.GetSyncs() {
 		queries := map[string]authz.SyncQuery{}
 		for _, q := range given.GetQueries() {
@@ -43,6 +44,7 @@ func (s *migrationServer) BeginRestore(ctx context.Context, r *internalpb.BeginR
 			Health:         authz.SyncHealth{Age: given.GetAge().AsDuration()},
 		})
 	}
+
 	if err := s.service.BeginRestore(ctx, guard.CallerOf(ctx), request); err != nil {
 		err = withFieldRenamed(err, "tokens", "consistency_tokens")
 		return nil, withFieldRenamed(withFieldRenamed(err, "name", "store.name"), "create_time", "store.create_time")

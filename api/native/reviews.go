@@ -34,6 +34,7 @@ func (s *reviewServer) Review(r *pembav1.ReviewRequest, stream grpc.ServerStream
 	case r.GetBySubject() && r.GetCsv():
 		return invalid("csv", "true", "set either by_subject or csv")
 	}
+
 	consistency, err := consistencyOf(r.GetConsistency())
 	if err != nil {
 		return err
@@ -48,12 +49,14 @@ func (s *reviewServer) Review(r *pembav1.ReviewRequest, stream grpc.ServerStream
 		Limit:       int(r.GetMaxRows()),
 		Consistency: consistency,
 	}
+
 	ctx := stream.Context()
 	out := reviewSender{ctx, stream.Send}
 	tenant, err := s.service.Tenant(ctx, r.GetTenant())
 	if err != nil {
 		return err
 	}
+
 	err = tenant.Reviews().Review(ctx, request, func(review *authz.Review) error {
 		err := out.sendSummary(review)
 		if err == nil && r.GetIncludeAuthors() {
@@ -138,6 +141,7 @@ func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pemba
 	if err := send(first); err != nil {
 		return err
 	}
+
 	err := sendParts(ctx, len(o.Orphans), func(i int) *pembav1.OrphanedPermission {
 		orphan := &o.Orphans[i]
 		return &pembav1.OrphanedPermission{
@@ -150,12 +154,14 @@ func sendOffboarding(ctx context.Context, o *authz.Offboarding, send func(*pemba
 	if err != nil {
 		return err
 	}
+
 	if err := remaining.sendSummary(o.Remaining); err != nil {
 		return err
 	}
 	if err := remaining.sendRows(o.Remaining); err != nil {
 		return err
 	}
+
 	return sendRemoval(ctx, o.Removal, func(deleted []*pembav1.Tuple, kept []*pembav1.KeptTuple) error {
 		return send(&pembav1.Offboarding{DeletedTuples: deleted, KeptTuples: kept})
 	})
@@ -224,6 +230,7 @@ func (s reviewSender) sendSummary(r *authz.Review) error {
 	if err != nil {
 		return err
 	}
+
 	lines, err := r.Summary(func() error { return authz.Yield(s.ctx) })
 	if err != nil {
 		return err

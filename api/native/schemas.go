@@ -214,18 +214,21 @@ func DiffResponse(d *authz.SchemaDiff) *pembav1.DiffSchemaResponse {
 		reply.Rejected = true
 		reply.Message = d.Rejection.Error()
 	}
+
 	for _, e := range d.Effects {
 		reply.Effects = append(reply.Effects, &pembav1.SchemaEffect{Kind: protoChangeKind(e.Kind), Type: e.Type, Name: e.Name})
 	}
 	for _, c := range d.Changes {
 		reply.Changes = append(reply.Changes, protoSchemaChange(c))
 	}
+
 	for _, c := range d.Constraints {
 		result := &pembav1.ConstraintResult{Constraint: c.Constraint, Rejected: c.Fails(), Message: c.Outcome(), Counterexample: c.Lines()}
 		// SchemaChange_Kind uses the same numbers for additions and removals as package constraint does.
 		result.Change = pembav1.SchemaChange_Kind(c.Change)
 		reply.Constraints = append(reply.Constraints, result)
 	}
+
 	for _, o := range d.Orphans {
 		reply.OrphanedTuples = append(reply.OrphanedTuples, &pembav1.OrphanedTuples{
 			Shape:    o.Shape,

@@ -31,6 +31,7 @@ func Register(server *guard.Server, c Config) {
 		backups:      &work.Budget{Limit: 1},
 	}
 	nodeInfo := &nodeInfoServer{node: c.Node, raft: c.Raft, diagnose: c.Diagnose}
+
 	server.Register(
 		guard.Service{Desc: &pembav1.PermissionService_ServiceDesc, Impl: newPermissionServer(b, server), Rules: permissionRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.TupleService_ServiceDesc, Impl: &tupleServer{base: b}, Rules: tupleRules, Status: statusOf},
@@ -48,6 +49,7 @@ func Register(server *guard.Server, c Config) {
 		guard.Service{Desc: &internalpb.MigrationService_ServiceDesc, Impl: &migrationServer{base: b}, Rules: migrationRules, Status: statusOf},
 		guard.Service{Desc: &internalpb.EchoService_ServiceDesc, Impl: newEchoServer(), Rules: echoRules, Bare: true, MaxRequestBytes: maxBareRequest},
 	)
+
 	server.Transcode(transcoding())
 	server.Handle(descriptionHandler)
 	reflection.Register(reflectionRegistrar{server})

@@ -55,14 +55,17 @@ func (s *clusterServer) GetStatus(ctx context.Context, r *pembav1.GetStatusReque
 	if s.raft != nil {
 		addRaftStatus(reply, s.raft.Status())
 	}
+
 	if !r.GetIncludeNodes() && !r.GetCompareHashes() {
 		reply.Problems = s.protoProblems(ctx, nil)
 		return reply, nil
 	}
+
 	for _, found := range s.service.OldestSyncs(ctx) {
 		reply.Syncs = append(reply.Syncs,
 			&pembav1.Sync{Tenant: found.Tenant, Name: found.Name, Age: durationpb.New(found.Age), Lagging: found.IsLagging(), Faults: found.Faults})
 	}
+
 	nodes, err := s.nodes(ctx, r.GetCompareHashes())
 	if err != nil {
 		return nil, err

@@ -64,6 +64,7 @@ func TestStreamCheck_ResponsesCarryTheirRequestIDs(t *testing.T) {
 		texts = append(texts, fmt.Sprintf("doc:%d#viewer@user:ann", 2*i))
 	}
 	token := f.touch(t, texts...)
+
 	stream := f.checkStream(t)
 	const n = 3000
 	go func() {
@@ -85,6 +86,7 @@ func TestStreamCheck_ResponsesCarryTheirRequestIDs(t *testing.T) {
 			t.Error(err)
 		}
 	}()
+
 	seen := map[uint64]bool{}
 	for {
 		reply, err := stream.Recv()
@@ -94,6 +96,7 @@ func TestStreamCheck_ResponsesCarryTheirRequestIDs(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		want := pembav1.Decision_DECISION_DENIED
 		if reply.GetId()%2 == 0 {
 			want = pembav1.Decision_DECISION_ALLOWED
@@ -107,6 +110,7 @@ func TestStreamCheck_ResponsesCarryTheirRequestIDs(t *testing.T) {
 		}
 		seen[reply.GetId()] = true
 	}
+
 	if len(seen) != n {
 		t.Errorf("got %d answers, want %d", len(seen), n)
 	}
@@ -348,6 +352,7 @@ func TestListObjects_OverGRPC(t *testing.T) {
 		texts = append(texts, fmt.Sprintf("doc:%04d#viewer@user:ann", i))
 	}
 	f.touch(t, append(texts, `doc:cond#viewer@user:ann[adult:{"minimum":18}]`)...)
+
 	list := func(r *pembav1.ListObjectsRequest) (ids map[string]pembav1.Decision, last *pembav1.ListObjectsResponse) {
 		t.Helper()
 		r.Type, r.Permission, r.Subject = "doc", "view", &pembav1.Subject{Type: "user", Id: "ann"}
@@ -356,6 +361,7 @@ func TestListObjects_OverGRPC(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		ids = map[string]pembav1.Decision{}
 		for {
 			reply, err := stream.Recv()
@@ -374,17 +380,20 @@ func TestListObjects_OverGRPC(t *testing.T) {
 			}
 		}
 	}
+
 	all, last := list(&pembav1.ListObjectsRequest{})
 	if len(all) != 1501 || all["cond"] != pembav1.Decision_DECISION_CONDITIONAL || last.GetCount() != 1501 ||
 		last.GetCursor() != "" || last.GetConsistencyToken() == "" {
 		t.Errorf("got %d listed, last %v, want 1501 objects, a token and no cursor", len(all), last)
 	}
+
 	if some, _ := list(&pembav1.ListObjectsRequest{IdPrefix: "00"}); len(some) != 100 {
 		t.Errorf("got %d by prefix, want 100", len(some))
 	}
 	if none, last := list(&pembav1.ListObjectsRequest{CountOnly: true}); len(none) != 0 || last.GetCount() != 1501 || last.GetConditionalCount() != 1 {
 		t.Errorf("count %v, want 1501 with 1 conditional, and no objects", last)
 	}
+
 	page, last := list(&pembav1.ListObjectsRequest{Limit: 700})
 	rest, _ := list(&pembav1.ListObjectsRequest{Cursor: last.GetCursor()})
 	if len(page) != 700 || len(rest) != 801 {
@@ -463,6 +472,7 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 	f, s := openWithShortStall(t)
 	ctx, cancel := context.WithCancel(deadline(t))
 	defer cancel()
+
 	watch, err := f.tuples.Watch(ctx, &pembav1.WatchRequest{})
 	if err != nil {
 		t.Fatal(err)
@@ -471,6 +481,7 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	const rounds, each = 40, 500
 	for i := range rounds {
 		var texts []string
@@ -482,6 +493,7 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 	for used(s, guard.LimitStreams) > 0 && ctx.Err() == nil { // until the server gives up
 		runtime.Gosched()
 	}
+
 	seen, token, before := 0, first.GetConsistencyToken(), ""
 	follow := func(w grpc.ServerStreamingClient[pembav1.WatchResponse]) (err error) {
 		part := 0
@@ -498,6 +510,7 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 		}
 		return nil
 	}
+
 	err = follow(watch)
 	if err == nil {
 		t.Error("a client that took nothing was not cut off")
@@ -512,6 +525,7 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if seen != rounds*each {
 		t.Errorf("got %d changes seen, want %d", seen, rounds*each)
 	}
@@ -591,6 +605,7 @@ definition doc {
 	writeSchema("")
 	f.touch(t, "doc:a#viewer@group:g#member", "group:g#member@user:ann", "group:g#member@user:bob", "doc:a#banned@user:bob",
 		"doc:c#parent@doc:a", "doc:c#parent@doc:b", "doc:d#parent@doc:a")
+
 	for i, c := range []struct {
 		query string
 		// want is the expected number of tuples, or -1 if the number is not checked.
@@ -603,6 +618,7 @@ definition doc {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		found := why.GetSufficientTuples().GetTuples()
 		if c.want >= 0 && (why.GetSufficientTuples() == nil || len(found) != c.want) {
 			t.Errorf("%s: got %v, want %d tuples", c.query, why.GetSufficientTuples(), c.want)
@@ -610,11 +626,13 @@ definition doc {
 		if why.GetSufficientTuples() == nil {
 			continue
 		}
+
 		check.Tenant = fmt.Sprint("alone-", i)
 		if _, err := f.tenants.CreateTenant(deadline(t), &pembav1.CreateTenantRequest{Name: check.Tenant}); err != nil {
 			t.Fatal(err)
 		}
 		writeSchema(check.Tenant)
+
 		write := &pembav1.WriteRequest{Tenant: check.Tenant}
 		for _, one := range found {
 			write.Updates = append(write.Updates, &pembav1.Update{Operation: pembav1.Update_OPERATION_TOUCH, Tuple: one})
@@ -624,6 +642,7 @@ definition doc {
 				t.Fatal(err)
 			}
 		}
+
 		alone, err := f.permissions.Check(deadline(t), check)
 		if err != nil || alone.GetDecision() != why.GetResult().GetDecision() {
 			t.Errorf("%s: %v with %v alone, %v; want %v", c.query, alone.GetDecision(), found, err, why.GetResult().GetDecision())

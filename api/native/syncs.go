@@ -49,6 +49,7 @@ func (s *syncServer) ListSyncs(ctx context.Context, r *pembav1.ListSyncsRequest)
 	if err != nil {
 		return nil, err
 	}
+
 	reply := &pembav1.ListSyncsResponse{ConsistencyToken: token}
 	for _, found := range syncs {
 		out := &pembav1.Sync{
@@ -65,6 +66,7 @@ func (s *syncServer) ListSyncs(ctx context.Context, r *pembav1.ListSyncsRequest)
 				out.Queries = append(out.Queries, &pembav1.SyncQuery{Shape: shape, HasRelation: q.HasRelation, HasCaveat: q.HasCaveat, HasExpiration: q.HasExpiration})
 			}
 		}
+
 		if found.MaxAge != 0 {
 			out.MaxAge = durationpb.New(found.MaxAge)
 		}

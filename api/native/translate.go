@@ -49,6 +49,7 @@ func tupleOf(ctx context.Context, field string, p *pembav1.Tuple) (tuple.Tuple, 
 	if err := t.Key().Validate(); err != nil {
 		return tuple.Tuple{}, tupleFieldError(field, err)
 	}
+
 	if c := p.GetCaveat(); c != nil {
 		if err := authz.Yield(ctx); err != nil {
 			return tuple.Tuple{}, err
@@ -63,6 +64,7 @@ func tupleOf(ctx context.Context, field string, p *pembav1.Tuple) (tuple.Tuple, 
 		}
 		t.Context = context
 	}
+
 	expires, err := expiryOf(field, p.GetExpireTime())
 	if err != nil {
 		return tuple.Tuple{}, err

@@ -134,6 +134,7 @@ func FuzzTranslate(f *testing.F) {
 	}
 	p := tuplepb.Tuple(parsed)
 	filter := &pembav1.TupleFilter{Type: "doc", Subject: &pembav1.SubjectFilter{Type: "user", Relation: "..."}}
+
 	for _, m := range []proto.Message{
 		&pembav1.CheckRequest{
 			Object: p.Object, Permission: "view", Subject: p.Subject, ContextJson: `{"ip":"10.0.0.1"}`,
@@ -157,18 +158,21 @@ func FuzzTranslate(f *testing.F) {
 		}
 		f.Add(data)
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var check pembav1.CheckRequest
 		if proto.Unmarshal(data, &check) == nil {
 			request, err := checkRequestOf(t.Context(), &check)
 			requireTranslation(t, err, request.Contextual)
 		}
+
 		var batch pembav1.BatchCheckRequest
 		if proto.Unmarshal(data, &batch) == nil {
 			if err := new(batchBuffer).translate(t.Context(), batch.GetItems()); err != nil {
 				requireTranslation(t, err, nil)
 			}
 		}
+
 		var write pembav1.WriteRequest
 		if proto.Unmarshal(data, &write) == nil {
 			request, err := writeRequestOf(t.Context(), &write)

@@ -60,6 +60,7 @@ func convert(nativeFile, iamFile, to string) error {
 	if err != nil {
 		return err
 	}
+
 	doc.Tags = append(doc.Tags, iam.Tags...)
 	maps.Copy(doc.Components.Schemas, iam.Components.Schemas)
 	for path, item := range iam.Paths.Map() {
@@ -68,6 +69,7 @@ func convert(nativeFile, iamFile, to string) error {
 		}
 		doc.Paths.Set(path, item)
 	}
+
 	doc.Info = &openapi3.Info{
 		Title:   "pemba.v1",
 		Version: "v1",
@@ -76,10 +78,12 @@ func convert(nativeFile, iamFile, to string) error {
 			"The description of each method states whether it is stable or beta. A beta method may change in a minor release, " +
 			"as may a field that is marked as beta, and a schema that only these use.",
 	}
+
 	bearer := &openapi3.SecuritySchemeRef{Value: openapi3.NewSecurityScheme().WithType("http").WithScheme("bearer")}
 	doc.Components.SecuritySchemes = openapi3.SecuritySchemes{"key": bearer, "iamToken": bearer}
 	doc.Security = openapi3.SecurityRequirements{{"key": {}}, {}}
 	doc.Components.Schemas[errorName] = openapi3.NewSchemaRef("", errorSchema())
+
 	// The clients of these methods send streams, which is possible only over gRPC.
 	for _, path := range []string{
 		pembav1.PermissionService_StreamCheck_FullMethodName,
@@ -90,6 +94,7 @@ func convert(nativeFile, iamFile, to string) error {
 	for path, item := range doc.Paths.Map() {
 		describeStream(path, item.Post.Responses.Status(http.StatusOK).Value)
 	}
+
 	text, err := json.MarshalIndent(doc, "", " ")
 	if err != nil {
 		return err

@@ -109,6 +109,7 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 			return nil, inItem(invalid("correlation_id", id, "use 1 to 36 letters, digits, '_' and '-', and another ID for each check"), "checks", i)
 		}
 		byID[id] = &results[i]
+
 		if item.GetContext() != nil || item.GetContextualTuples() != nil {
 			if err := authz.Yield(ctx); err != nil {
 				return nil, err
@@ -121,6 +122,7 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 			contextual = append(contextual, tuples)
 		}
 	}
+
 	model, consistency, err := s.modelAndConsistencyOf(r)
 	if err != nil {
 		return nil, err

@@ -21,6 +21,7 @@ func TestGoSDK_ThroughEdges(t *testing.T) {
 	e, node := openfgatest.Open(t, server.Config{})
 	ctx := t.Context()
 	store, withBan := e.CreateStore(ctx, types+"    define viewer: [user] but not banned")
+
 	connect := func(addr string) *client.OpenFgaClient {
 		return harness.Must(client.NewSdkClient(&client.ClientConfiguration{ApiUrl: "http://" + addr, StoreId: store}))
 	}
@@ -34,6 +35,7 @@ func TestGoSDK_ThroughEdges(t *testing.T) {
 	writeModel := func() string {
 		return harness.Must(e.API.WriteAuthorizationModel(ctx, openfgatest.ModelOf(t, store, types+"    define viewer: [user]"))).GetAuthorizationModelId()
 	}
+
 	expect := func(what string, got any, err error, want string) {
 		t.Helper()
 		rejection, isRejected := errors.AsType[sdk.FgaApiValidationError](err)
@@ -44,6 +46,7 @@ func TestGoSDK_ThroughEdges(t *testing.T) {
 			t.Errorf("%s: got %v and the error %v, want %s", what, got, err, want)
 		}
 	}
+
 	cluster := connect(node.Addr())
 	tuples := []client.ClientTupleKey{
 		{Object: "doc:a", Relation: "banned", User: "group:g#member"}, {Object: "group:g", Relation: "member", User: "user:ann"},
@@ -63,18 +66,21 @@ func TestGoSDK_ThroughEdges(t *testing.T) {
 			check, err := edge.Check(ctx).Body(query).Options(client.ClientCheckOptions{AuthorizationModelId: &model}).Execute()
 			expect("check in the model "+model, check != nil && check.GetAllowed(), err, want)
 		}
+
 		model := harness.Must(edge.ReadLatestAuthorizationModel(ctx).Execute())
 		expect("newest model", model.AuthorizationModel.Id, nil, newest)
 		batch := harness.Must(edge.BatchCheck(ctx).Body(client.ClientBatchCheckRequest{Checks: []client.ClientBatchCheckItem{
 			{CorrelationId: "ann", Object: "doc:a", Relation: "viewer", User: "user:ann"},
 		}}).Execute()).GetResult()["ann"]
 		expect("batch", batch.GetAllowed(), nil, "true")
+
 		objects := harness.Must(edge.ListObjects(ctx).Body(client.ClientListObjectsRequest{Type: "doc", Relation: "viewer", User: "user:ann"}).Execute())
 		expect("objects", objects.GetObjects(), nil, "[doc:a]")
 		users := harness.Must(edge.ListUsers(ctx).Body(client.ClientListUsersRequest{
 			Object: sdk.FgaObject{Type: "doc", Id: "a"}, Relation: "viewer", UserFilters: []sdk.UserTypeFilter{{Type: "user"}},
 		}).Execute())
 		expect("users", len(users.GetUsers()), nil, "1")
+
 		_, err := edge.DeleteTuples(ctx).Body([]client.ClientTupleKeyWithoutCondition{{Object: "doc:a", Relation: "viewer", User: "user:ann"}}).Execute()
 		expect("a write", nil, err, "refused")
 	}

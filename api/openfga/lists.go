@@ -43,6 +43,7 @@ func (s *server) streamObjects(r *fga.StreamedListObjectsRequest, stream fga.Ope
 	if err != nil {
 		return err
 	}
+
 	var ids []string
 	batch := guard.NewBatch(stream)
 	reply := &fga.StreamedListObjectsResponse{}
@@ -56,6 +57,7 @@ func (s *server) streamObjects(r *fga.StreamedListObjectsRequest, stream fga.Ope
 		ids = ids[:0]
 		return batch.Flush()
 	}
+
 	const noLimit = 0
 	err = eachAllowed(ctx, list, noLimit, func(id string) error {
 		ids = append(ids, id)
@@ -122,10 +124,12 @@ func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.L
 	if err != nil {
 		return nil, err
 	}
+
 	users, err := s.service.ListSubjects(ctx, r.GetStoreId(), q)
 	if err != nil {
 		return nil, err
 	}
+
 	out := &fga.ListUsersResponse{}
 	err = eachAllowed(ctx, users, s.listLimit, func(id string) error {
 		user := &fga.User{}

@@ -22,12 +22,14 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 	if err := checkIDs(r.GetStoreId(), ""); err != nil {
 		return nil, err
 	}
+
 	m := &fga.AuthorizationModel{SchemaVersion: r.GetSchemaVersion(), TypeDefinitions: r.GetTypeDefinitions(), Conditions: r.GetConditions()}
 	// The encoding is deterministic, so that equal models can be recognized and stored only once.
 	original, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
 		return nil, fmt.Errorf("encode model: %w", err)
 	}
+
 	if len(original) > authz.MaxModelBytes {
 		return nil, &authz.Error{
 			Reason:  apierr.RequestTooLarge,
@@ -46,6 +48,7 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 		}
 		return nil, e
 	}
+
 	text, err := openfga.TextWithPauses(func() error { return authz.Yield(ctx) }, m)
 	if stopped, ok := errors.AsType[*authz.Error](err); ok {
 		return nil, stopped
@@ -53,6 +56,7 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 	if err != nil {
 		return nil, modelError(err.Error())
 	}
+
 	store, err := s.service.OpenFGAStores().Open(ctx, r.GetStoreId())
 	if err != nil {
 		return nil, err
@@ -158,6 +162,7 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 	if e := validate(r); e != nil {
 		return nil, e
 	}
+
 	tenant, err := s.service.Tenant(ctx, r.GetStoreId())
 	if err != nil {
 		return nil, err
@@ -175,6 +180,7 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 			return nil, inItem(e, "assertions", i)
 		}
 	}
+
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(&fga.Assertions{Assertions: r.GetAssertions()})
 	if err != nil {
 		return nil, fmt.Errorf("encode assertions: %w", err)

@@ -112,17 +112,20 @@ func tupleOf(ctx context.Context, key *fga.TupleKey) (t tuple.Tuple, err *authz.
 	if err != nil || key.GetCondition() == nil {
 		return t, err
 	}
+
 	if t.Caveat == "" {
 		return t, Missing("condition.name")
 	}
 	if err := authz.Yield(ctx); err != nil {
 		return t, authz.WorkError(err)
 	}
+
 	const field = "condition.context"
 	values, err := contextOf(field, key.GetCondition().GetContext())
 	if err != nil || values == nil {
 		return t, err
 	}
+
 	text, encodeErr := json.Marshal(tuple.MarkRounded(values))
 	if encodeErr == nil {
 		t.Context, encodeErr = tuple.CanonicalContext(text)

@@ -45,6 +45,7 @@ func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.Open
 	case n > s.batchLimit:
 		return w, TooMany("the write", n, s.batchLimit)
 	}
+
 	w.IgnoreExisting, err = isIgnored("on_duplicate", r.GetWrites().GetOnDuplicate())
 	if err != nil {
 		return w, err
@@ -53,6 +54,7 @@ func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.Open
 	if err != nil {
 		return w, err
 	}
+
 	for i, key := range writes {
 		t, err := tupleOf(ctx, key)
 		if err == nil && t.Subject.Object() == t.Object && t.Subject.Relation == t.Relation {
@@ -63,6 +65,7 @@ func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.Open
 		}
 		w.Writes = append(w.Writes, t)
 	}
+
 	// Deletions are validated less strictly than writes, so that clients can also delete tuples with
 	// IDs that only pemba's other APIs accept.
 	for i, key := range deletes {
@@ -96,6 +99,7 @@ func (s *server) Read(ctx context.Context, r *fga.ReadRequest) (*fga.ReadRespons
 	if err != nil {
 		return nil, err
 	}
+
 	store, err := s.service.OpenFGAStores().Open(ctx, r.GetStoreId())
 	if err != nil {
 		return nil, err
@@ -109,6 +113,7 @@ func (s *server) Read(ctx context.Context, r *fga.ReadRequest) (*fga.ReadRespons
 	if err != nil {
 		return nil, err
 	}
+
 	out := &fga.ReadResponse{ContinuationToken: next}
 	for _, t := range tuples {
 		key, err := newTupleKey(t.Tuple)
@@ -154,10 +159,12 @@ func (s *server) ReadChanges(ctx context.Context, r *fga.ReadChangesRequest) (*f
 	if int(r.GetPageSize().GetValue()) > s.changesLimit {
 		return nil, withCode(invalid("page_size", fmt.Sprint(r.GetPageSize().GetValue()), fmt.Sprintf("use at most %d", s.changesLimit)), invalidPageSize)
 	}
+
 	q := authz.OpenFGAChangesRequest{Type: r.GetType(), Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize())}
 	if r.GetStartTime() != nil {
 		q.Start = r.GetStartTime().AsTime()
 	}
+
 	store, err := s.service.OpenFGAStores().Open(ctx, r.GetStoreId())
 	if err != nil {
 		return nil, err
@@ -166,6 +173,7 @@ func (s *server) ReadChanges(ctx context.Context, r *fga.ReadChangesRequest) (*f
 	if err != nil {
 		return nil, err
 	}
+
 	out := &fga.ReadChangesResponse{ContinuationToken: next}
 	for _, c := range changes {
 		change := &fga.TupleChange{Operation: fga.TupleOperation_TUPLE_OPERATION_WRITE, Timestamp: timestamppb.New(c.Time)}

@@ -106,6 +106,7 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 	if len(items) > authz.MaxBulkChecks {
 		return nil, tooMany(tooManyChecks, "check", len(items), authz.MaxBulkChecks)
 	}
+
 	queries := make([]authz.Query, len(items))
 	for i, item := range items {
 		if item.GetContext() != nil {
@@ -121,10 +122,12 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 			return nil, &e
 		}
 	}
+
 	tenantName, consistency, err := s.tenantAndConsistency(ctx, r.GetConsistency())
 	if err != nil {
 		return nil, err
 	}
+
 	request := authz.BatchRequest{Queries: queries, Consistency: consistency}
 	var checked authz.BatchResult
 	var traces []*v1.DebugInformation
@@ -136,6 +139,7 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 	if err != nil {
 		return nil, err
 	}
+
 	if ctx.Err() != nil {
 		// The request was canceled, so skip building the per-item errors, which is slow.
 		return nil, context.Cause(ctx)
@@ -158,12 +162,14 @@ func (s *permissionServer) pairsOf(
 		response v1.CheckBulkPermissionsPair_Item
 		item     v1.CheckBulkPermissionsResponseItem
 	}, len(items))
+
 	pairs := make([]*v1.CheckBulkPermissionsPair, len(items))
 	errorBytes := 0
 	for i, r := range results {
 		m := &memory[i]
 		pairs[i] = &m.pair
 		m.pair.Request = items[i]
+
 		if r.Err != nil {
 			guard.LogInternal(s.log, r.Err, "item", i)
 			e := status.Convert(statusOf(guard.DomainError(r.Err))).Proto()
@@ -176,6 +182,7 @@ func (s *permissionServer) pairsOf(
 			m.pair.Response = &v1.CheckBulkPermissionsPair_Error{Error: e}
 			continue
 		}
+
 		m.pair.Response = &m.response
 		m.response.Item = &m.item
 		m.item.Permissionship = permissionships[r.Decision]

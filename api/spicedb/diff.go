@@ -16,11 +16,13 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *v1.DiffSchemaRequest) 
 	if err != nil {
 		return nil, err
 	}
+
 	reply := &v1.DiffSchemaResponse{}
 	tenant, err := s.open(ctx, tenantName)
 	if err != nil {
 		return nil, err
 	}
+
 	err = tenant.Schemas().Compare(ctx, r.GetComparisonSchema(), consistency, func(c *authz.SchemaComparison) error {
 		reply.ReadAt = &v1.ZedToken{Token: c.Token}
 		bytes := 0
@@ -120,6 +122,7 @@ func caveatDiffs(before, after *schema.Caveat) (diffs []*v1.ReflectionSchemaDiff
 	case after == nil:
 		return []*v1.ReflectionSchemaDiff{{Diff: &v1.ReflectionSchemaDiff_CaveatRemoved{CaveatRemoved: reflectCaveat(before)}}}
 	}
+
 	old, current := reflectCaveat(before), reflectCaveat(after)
 	// unmatched maps the name of each old parameter to its type. Entries are deleted as they are found in the
 	// new version.
@@ -127,6 +130,7 @@ func caveatDiffs(before, after *schema.Caveat) (diffs []*v1.ReflectionSchemaDiff
 	for _, p := range old.Parameters {
 		unmatched[p.Name] = p.Type
 	}
+
 	for _, p := range current.Parameters {
 		oldType, existed := unmatched[p.Name]
 		delete(unmatched, p.Name)
@@ -137,11 +141,13 @@ func caveatDiffs(before, after *schema.Caveat) (diffs []*v1.ReflectionSchemaDiff
 			diffs = append(diffs, &v1.ReflectionSchemaDiff{Diff: &v1.ReflectionSchemaDiff_CaveatParameterTypeChanged{CaveatParameterTypeChanged: change}})
 		}
 	}
+
 	for _, p := range old.Parameters {
 		if _, isRemoved := unmatched[p.Name]; isRemoved {
 			diffs = append(diffs, &v1.ReflectionSchemaDiff{Diff: &v1.ReflectionSchemaDiff_CaveatParameterRemoved{CaveatParameterRemoved: p}})
 		}
 	}
+
 	if !before.HasSameBody(after) {
 		diffs = append(diffs, &v1.ReflectionSchemaDiff{Diff: &v1.ReflectionSchemaDiff_CaveatExprChanged{CaveatExprChanged: current}})
 	}

@@ -154,6 +154,7 @@ func refine(e *authz.Error, metadata map[string]string) errorMapping {
 		metadata["maximum_allowed_metadata_byte_size"] = strconv.Itoa(authz.MaxMetadataBytes)
 		return metadataTooLong
 	}
+
 	if chosen, ok := errors.AsType[errorMapping](e.Err); ok {
 		return chosen
 	}
@@ -163,6 +164,7 @@ func refine(e *authz.Error, metadata map[string]string) errorMapping {
 	if rejected, ok := errors.AsType[*schema.NotAllowedError](e.Err); ok && e.Reason == apierr.SchemaViolation {
 		return refineNotAllowed(rejected, metadata)
 	}
+
 	switch e.Reason {
 	case apierr.InvalidField:
 		if e.Value == tuple.Wildcard {

@@ -55,10 +55,12 @@ func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream 
 	if err != nil {
 		return err
 	}
+
 	list, err := s.service.ListObjects(stream.Context(), tenantName, request)
 	if err != nil {
 		return err
 	}
+
 	reply := &v1.LookupResourcesResponse{LookedUpAt: &v1.ZedToken{Token: list.Token}, AfterResultCursor: &v1.Cursor{}}
 	batch := guard.NewBatch(stream)
 	err = eachListed(stream, list, func(r authz.Listed) error {
@@ -78,10 +80,12 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 	if err != nil {
 		return err
 	}
+
 	batch := guard.NewBatch(stream)
 	send := func(r authz.Listed, excluded []*v1.ResolvedSubject) error {
 		return batch.Send(subjectResponse(list.Token, resolvedSubject(r), excluded))
 	}
+
 	var (
 		wildcard      authz.Listed // stays Denied unless the list contains the wildcard
 		excluded      []*v1.ResolvedSubject
@@ -93,6 +97,7 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 			wildcard = r
 			return nil
 		}
+
 		if withWildcard && r.IsException {
 			subject := resolvedSubject(r)
 			excluded = append(excluded, subject)
@@ -107,11 +112,13 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 				return nil
 			}
 		}
+
 		if r.Decision == authz.Denied {
 			return nil
 		}
 		return send(r, nil)
 	})
+
 	if err == nil && withWildcard && wildcard.Decision != authz.Denied {
 		err = send(wildcard, excluded)
 	}

@@ -24,6 +24,7 @@ func (s *permissionServer) ReadRelationships(r *v1.ReadRelationshipsRequest, str
 	if err != nil {
 		return err
 	}
+
 	tenant, err := s.open(ctx, tenantName)
 	if err != nil {
 		return err
@@ -32,6 +33,7 @@ func (s *permissionServer) ReadRelationships(r *v1.ReadRelationshipsRequest, str
 	if err != nil {
 		return err
 	}
+
 	var sendErr error
 	batch := guard.NewBatch(stream)
 	reply := &v1.ReadRelationshipsResponse{ReadAt: &v1.ZedToken{Token: reading.Token}, AfterResultCursor: &v1.Cursor{}}
@@ -73,6 +75,7 @@ func (s *permissionServer) export(r exportMessage, stream grpc.ServerStream, res
 	} else if err != nil {
 		return err
 	}
+
 	var (
 		page    []*v1.Relationship
 		bytes   int
@@ -82,6 +85,7 @@ func (s *permissionServer) export(r exportMessage, stream grpc.ServerStream, res
 		sendErr = stream.SendMsg(response(page, &v1.Cursor{Token: reading.CursorAfter()}))
 		page, bytes = page[:0], 0
 	}
+
 	limit := cmp.Or(int(r.GetOptionalLimit()), defaultPage)
 	err = reading.Each(stream.Context(), func(t tuple.Tuple) bool {
 		page = append(page, protoTuple(t))

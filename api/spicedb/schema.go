@@ -80,6 +80,7 @@ func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaReq
 	if err != nil {
 		return nil, schemaNotFound(err)
 	}
+
 	reply := &v1.ReflectSchemaResponse{ReadAt: &v1.ZedToken{Token: evaluator.Token}}
 	bytes := 0
 	for _, d := range evaluator.Schema().Definitions {
@@ -96,11 +97,13 @@ func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaReq
 			}
 		}
 	}
+
 	for _, c := range evaluator.Schema().Caveats {
 		if len(filters) == 0 || filters.selects(c.Name, (*v1.ReflectionSchemaFilter).GetOptionalCaveatNameFilter) {
 			reply.Caveats = append(reply.Caveats, reflectCaveat(c))
 		}
 	}
+
 	if reply.SizeVT() > maxMessageBytes {
 		return nil, responseTooLarge("the description of the schema", "use filters, or ReadSchema")
 	}

@@ -67,13 +67,16 @@ func (t *tracer) trace(s *authz.Step, level int) *v1.CheckDebugTrace {
 		out.PermissionType = v1.CheckDebugTrace_PERMISSION_TYPE_PERMISSION
 	}
 	out.CaveatEvaluationInfo = caveatInfo(s, t.bytesLeft)
+
 	const nesting = 12 // bytes for the tags and lengths that embed the step in its parent
 	t.bytesLeft -= proto.Size(out) + nesting
+
 	children := subproblems(nil, s)
 	if len(children) == 0 && s.Kind != authz.StepSkipped && s.Kind != authz.StepCycle {
 		// Leave the list of subproblems unset. The zed tool then shows the subject below an allowed step.
 		return out
 	}
+
 	problems := &v1.CheckDebugTrace_SubProblems{}
 	out.Resolution = &v1.CheckDebugTrace_SubProblems_{SubProblems: problems}
 	for _, step := range children {

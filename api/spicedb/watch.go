@@ -31,6 +31,7 @@ func (s *watchServer) Watch(r *v1.WatchRequest, stream grpc.ServerStreamingServe
 	if err != nil {
 		return err
 	}
+
 	watch, err := s.service.Watch(ctx, tenantName, request)
 	if err != nil {
 		return err
@@ -39,6 +40,7 @@ func (s *watchServer) Watch(r *v1.WatchRequest, stream grpc.ServerStreamingServe
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
+
 	withSchema := slices.Contains(r.GetOptionalUpdateKinds(), v1.WatchKind_WATCH_KIND_INCLUDE_SCHEMA_UPDATES)
 	withCheckpoints := slices.Contains(r.GetOptionalUpdateKinds(), v1.WatchKind_WATCH_KIND_INCLUDE_CHECKPOINTS)
 	// The loop tracks the token of the last revision sent and the time when the next checkpoint is due.
@@ -52,6 +54,7 @@ func (s *watchServer) Watch(r *v1.WatchRequest, stream grpc.ServerStreamingServe
 				}
 			}
 		}
+
 		revision, err := watch.Next(ctx, time.Until(due))
 		if err != nil {
 			return err

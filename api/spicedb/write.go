@@ -162,6 +162,7 @@ func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.Delete
 	if err != nil {
 		return nil, err
 	}
+
 	var last authz.Deletion
 	tenant, err := s.open(ctx, tenantName)
 	if err != nil {
@@ -178,6 +179,7 @@ func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.Delete
 	} else if err != nil {
 		return nil, withPrecondition(err, request.Preconditions)
 	}
+
 	reply := &v1.DeleteRelationshipsResponse{
 		DeletedAt:                 &v1.ZedToken{Token: last.Token},
 		RelationshipsDeletedCount: last.Deleted,

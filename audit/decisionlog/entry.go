@@ -97,6 +97,7 @@ func (b *Batch) Add(e *Entry) {
 	if len(e.Context) > 0 || len(e.Contextual) > 0 {
 		d = appendContext(d, e, b.log.maxContext)
 	}
+
 	d = append(d, b.log.outcomes[e.Outcome]...)
 	switch e.Outcome {
 	case Failed:
@@ -109,6 +110,7 @@ func (b *Batch) Add(e *Entry) {
 	if len(e.Path) == 0 {
 		d = strconv.AppendInt(append(d, `,"reads":`...), int64(e.Reads), 10)
 	}
+
 	b.data = append(d, "}\n"...)
 	if len(b.data) >= flushBytes {
 		b.log.put(b.owner, b.data)

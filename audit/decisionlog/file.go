@@ -138,6 +138,7 @@ func (r *rotatingFile) writeOrRotate(lines []byte) (int, error) {
 			return 0, err
 		}
 	}
+
 	// Ask for the size each time, because another program may have truncated the file.
 	info, err := r.file.Stat()
 	if err != nil {
@@ -148,6 +149,7 @@ func (r *rotatingFile) writeOrRotate(lines []byte) (int, error) {
 		r.close()
 		return 0, nil
 	}
+
 	free := min(max(r.limit-info.Size(), 0), int64(len(lines)))
 	end := bytes.LastIndexByte(lines[:free], '\n') + 1
 	// No whole line fits. Write one anyway if it completes a partially written line, or if the file is empty.
@@ -162,6 +164,7 @@ func (r *rotatingFile) writeOrRotate(lines []byte) (int, error) {
 		}
 		return 0, nil
 	}
+
 	n, err := r.file.Write(lines[:end])
 	if n > 0 {
 		r.isCut = lines[n-1] != '\n'

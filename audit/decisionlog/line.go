@@ -92,6 +92,7 @@ func Parse(text string) (Line, error) {
 		q, err := ParseQuery(text)
 		return Line{Object: q.Object, Permission: q.Relation, Subject: q.Subject, Share: 1}, err
 	}
+
 	var f fields
 	if err := json.Unmarshal([]byte(text), &f); err != nil {
 		return Line{}, fmt.Errorf("this is not a line of a decision log: %w", err)
@@ -110,6 +111,7 @@ func Parse(text string) (Line, error) {
 		Share:            cmp.Or(f.Share, 1),
 		Dropped:          f.Dropped,
 	}
+
 	switch {
 	case f.Dropped > 0:
 		l.Kind = KindDropped

@@ -31,10 +31,12 @@ func Read(r io.Reader, name string, warn func(string)) iter.Seq2[Line, error] {
 				yield(Line{}, fmt.Errorf("%s:%d: %w", name, number, err))
 				return
 			}
+
 			text := strings.Trim(string(data), " \t\r\n\v\f")
 			if text == "" || strings.HasPrefix(text, "//") {
 				continue
 			}
+
 			line, err := Parse(text)
 			line.Number = number
 			switch {

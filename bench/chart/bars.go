@@ -39,6 +39,7 @@ func (c Bars) SVG() string {
 	if c.IsNarrow {
 		width, left, right, legend = 400, 116, 54, 12
 	}
+
 	origin := 1.0
 	if c.Axis.IsLinear {
 		origin = 0
@@ -49,6 +50,7 @@ func (c Bars) SVG() string {
 			values = append(values, max(v, origin))
 		}
 	}
+
 	top := 40.0
 	if len(c.Names) > 1 {
 		top += 20
@@ -80,6 +82,7 @@ func (c Bars) SVG() string {
 		for i, line := range lines {
 			b.text(left-8, y+(step-gap)/2+3+bar*(float64(i)-float64(len(lines)-1)/2), "end", line)
 		}
+
 		for i, v := range g.Values {
 			if text, ok := g.Missing[i]; ok {
 				b.text(left+5, y+bar*float64(i)+12, "start", text)

@@ -70,6 +70,7 @@ func (c Chart) SVG() string {
 	if len(xs) == 0 {
 		return ""
 	}
+
 	// A single line needs no legend, because the title names it.
 	hasLegend := len(c.Lines) > 1
 	b := begin(c.Title, width, height)
@@ -90,6 +91,7 @@ func (c Chart) SVG() string {
 	}
 	b.text((left+width-right)/2, height-bottom+34, "middle", c.X.Label)
 	b.text(12, top-14, "start", c.Y.Label)
+
 	for i, m := range c.X.Marks {
 		b.mark(x(m.At), top, x(m.At), height-bottom)
 		// Stagger the labels, so that those of nearby marks do not overlap.
@@ -105,6 +107,7 @@ func (c Chart) SVG() string {
 	for i, l := range c.Lines {
 		color := colors[i%len(colors)]
 		stroke := fmt.Sprintf(`fill="none" stroke="%s" stroke-width="2" stroke-linejoin="round" stroke-dasharray="%s"`, color, dashes[i%len(dashes)])
+
 		var path []string
 		for k, p := range l.Points {
 			if !c.canShow(p) {
@@ -122,6 +125,7 @@ func (c Chart) SVG() string {
 		if len(path) == 0 {
 			continue
 		}
+
 		fmt.Fprintf(b, `<polyline points="%s" %s/>`, strings.Join(path, " "), stroke)
 		if hasLegend {
 			fmt.Fprintf(b, `<path d="M%g %gh22" %s/>`, legend, height+6, stroke)

@@ -127,6 +127,7 @@ func (m *cacheComparison) measure(ctx context.Context, s *results.Section, load 
 	}
 	on, off := &tally{server: m.on}, &tally{server: m.off}
 	order := []*tally{on, off}
+
 	minRounds := 2*m.setting.rounds + 1
 	end := time.Now().Add(time.Duration(minRounds) * m.setting.duration)
 	for len(on.Rounds) < minRounds || time.Now().Before(end) {
@@ -138,6 +139,7 @@ func (m *cacheComparison) measure(ctx context.Context, s *results.Section, load 
 			if err != nil {
 				return err
 			}
+
 			seconds := time.Since(start).Seconds()
 			t.Rounds = append(t.Rounds, float64(n)/seconds)
 			t.seconds += seconds
@@ -145,11 +147,13 @@ func (m *cacheComparison) measure(ctx context.Context, s *results.Section, load 
 				t.work += float64(r.GetCost().GetSteps() + r.GetCost().GetReads())
 			}
 		}
+
 		slices.Reverse(order)
 		if err := m.compareDecisions(ctx, load); err != nil {
 			return err
 		}
 	}
+
 	name, checks, ratio := m.company.name, float64(n*len(on.Rounds)), on.ratio(&off.figures)
 	s.Text += fmt.Sprintf("| %s | %s | %d | %s | %s | %.2f | %.0f | %.0f |\n", name, load.op, len(on.Rounds),
 		numfmt.Thousands(checks/off.seconds), numfmt.Thousands(checks/on.seconds), ratio, off.work/checks, on.work/checks)
@@ -195,6 +199,7 @@ func (m *cacheComparison) draw(load cacheLoad, n int) cacheRound {
 func (r cacheRound) send(ctx context.Context, server *pembaServer) ([]*pb.BatchCheckResult, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
+
 	var (
 		callers sync.WaitGroup
 		next    atomic.Int64
@@ -209,6 +214,7 @@ func (r cacheRound) send(ctx context.Context, server *pembaServer) ([]*pb.BatchC
 		written++
 		return server.clients()[0].Write(w.touch, w.remove)(ctx)
 	}
+
 	all := make([][]*pb.BatchCheckResult, len(r.requests))
 	for caller := range matchupCallers {
 		client := pb.NewPermissionServiceClient(server.conns[caller%len(server.conns)])

@@ -27,12 +27,14 @@ func measureEdge(ctx context.Context, p *publisher, s *results.Section) (err err
 	if err != nil {
 		return err
 	}
+
 	c := &comparison{options: p.options}
 	defer func() { err = errors.Join(err, c.end(ctx)) }()
 	c.spawned, err = bench.StartNode(ctx, c.spawn)
 	if err != nil {
 		return err
 	}
+
 	node, err := openPemba(c.spawned.Addr, "", c.connections, fast)
 	if err != nil {
 		return err
@@ -52,6 +54,7 @@ func measureEdge(ctx context.Context, p *publisher, s *results.Section) (err err
 	c.cleanups = append(c.cleanups, process.Close)
 	pid := process.Process().Pid
 	firstMemory := proc.ResidentMemory(pid)
+
 	edge, err := openPemba(process.Addr, "", c.connections, fast)
 	if err != nil {
 		return err
@@ -66,6 +69,7 @@ func measureEdge(ctx context.Context, p *publisher, s *results.Section) (err err
 		return err
 	}
 	busyMemory := proc.ResidentMemory(pid)
+
 	delays, err := measureDelays(ctx, node.clients()[0], edge.clients()[0], population, p.setting.commits)
 	if err != nil {
 		return fmt.Errorf("measure the delay of writes: %w", err)

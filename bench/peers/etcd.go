@@ -78,12 +78,14 @@ func (c *comparison) startEtcd(ctx context.Context, n int) (_ *system, version s
 		}
 		members[i] = fmt.Sprintf("n%d=http://%s", i, peerAddrs[i])
 	}
+
 	s := &system{name: "etcd"}
 	for i := range n {
 		dir, err := c.tempDir()
 		if err != nil {
 			return nil, "", err
 		}
+
 		clientURL, peerURL := "http://"+clientAddrs[i], "http://"+peerAddrs[i]
 		cmd := exec.Command(c.etcdBinary, "--name", fmt.Sprint("n", i), "--data-dir", dir, "--log-level", "error",
 			"--listen-client-urls", clientURL, "--advertise-client-urls", clientURL,
@@ -96,6 +98,7 @@ func (c *comparison) startEtcd(ctx context.Context, n int) (_ *system, version s
 		}
 		s.pids = append(s.pids, cmd.Process.Pid)
 	}
+
 	conns, err := c.dialLeader(ctx, clientAddrs, func(ctx context.Context, conn *grpc.ClientConn) (bool, error) {
 		status, err := etcd.NewMaintenanceClient(conn).Status(ctx, &etcd.StatusRequest{}, grpc.WaitForReady(true))
 		version = status.GetVersion()

@@ -40,12 +40,14 @@ func measureProduction(ctx context.Context, p *publisher, s *results.Section) (e
 	if err != nil {
 		return err
 	}
+
 	stopPolling := pollStatus(ctx, conns)
 	output, report, err := command{flags: fmt.Sprint(productionLoad, " --duration ", p.setting.productionRun)}.run(ctx, p, servers)
 	samples := stopPolling()
 	if err != nil {
 		return err
 	}
+
 	mixed := &report.Series[0]
 	run := &mixed.Rounds[0]
 	snapshots := snapshotsDuring(run, samples)
@@ -90,6 +92,7 @@ func (c *comparison) startSecureCluster(ctx context.Context, p *publisher, dir s
 	if err != nil {
 		return "", nil, err
 	}
+
 	var addrs []string
 	for i := range productionNodes {
 		raftAddr, err := bench.FreeAddress()
@@ -105,11 +108,13 @@ func (c *comparison) startSecureCluster(ctx context.Context, p *publisher, dir s
 		if i > 0 {
 			flags = append(flags, "--join", addrs[0])
 		}
+
 		node, err := bench.StartNode(ctx, c.spawn, flags...)
 		if err != nil {
 			return "", nil, err
 		}
 		c.cleanups = append(c.cleanups, node.Close)
+
 		conn, err := grpc.NewClient(node.Addr, grpc.WithTransportCredentials(transport), grpc.WithPerRPCCredentials(bearer(strings.TrimSpace(string(key)))))
 		if err != nil {
 			return "", nil, err
@@ -118,6 +123,7 @@ func (c *comparison) startSecureCluster(ctx context.Context, p *publisher, dir s
 		addrs = append(addrs, node.Addr)
 		conns = append(conns, conn)
 	}
+
 	servers = fmt.Sprintf("--addr %s --tls-ca %s/ca.crt --key-file %s/admin.key", strings.Join(addrs, ","), dir, dir)
 	args := fmt.Sprintf("cluster status --wait --voters %d --timeout 1m %s", productionNodes, servers)
 	if out, err := p.command(ctx, c.spawn, strings.Fields(args)...).Output(); err != nil {

@@ -104,10 +104,12 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 			return fmt.Errorf("--publish: %s does not know its commit, so nobody could repeat the results; build it in a git clone with GOFLAGS=-buildvcs=true", o.spawn)
 		}
 	}
+
 	var titles []string
 	for _, s := range sections {
 		titles = append(titles, s.title)
 	}
+
 	p := &publisher{options: o, setting: settings[o.setting], log: log}
 	var failures []error
 	for _, s := range chosen {
@@ -122,10 +124,12 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 			fmt.Fprintln(log, failures[len(failures)-1])
 			continue
 		}
+
 		fmt.Fprintln(log, "measured", s.name, "in", time.Since(start).Round(time.Second))
 		if _, err := fmt.Fprintf(out, "## %s\n%s\n", s.title, measured.Markdown()); err != nil {
 			return err
 		}
+
 		if !o.publish {
 			continue
 		}
@@ -133,6 +137,7 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 			return err
 		}
 	}
+
 	if o.publish {
 		failures = append(failures, results.UpdatePages("."))
 	}

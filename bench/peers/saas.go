@@ -124,6 +124,7 @@ func (c *saasCompany) addOrganization() {
 	c.add(`plan:business#with_projects@user:*[within_quota:{"quota":1000}]`)
 	c.add("organization:acme#plan@plan:business")
 	c.add("role:reviewer#can_comment@user:*")
+
 	for u := range c.users() {
 		c.add("organization:acme#member@user:%d", u)
 		c.add("team:%d#member@user:%d", u%c.teams, u)
@@ -134,6 +135,7 @@ func (c *saasCompany) addOrganization() {
 			c.add("organization:acme#suspended@user:%d", u)
 		}
 	}
+
 	for p := range c.teams {
 		teamMember := func() int { return p + c.teams*c.random.IntN(usersPerTeam) }
 		department := p / teamsPerDepartment
@@ -141,6 +143,7 @@ func (c *saasCompany) addOrganization() {
 			c.add("team:staff#member@team:department-%d#member", department)
 		}
 		c.add("team:department-%d#member@team:%d#member", department, p)
+
 		c.add("project:%d#organization@organization:acme", p)
 		c.add("project:%d#manager@user:%d", p, teamMember())
 		c.add("project:%d#contributor@team:%d#member", p, p)
@@ -150,6 +153,7 @@ func (c *saasCompany) addOrganization() {
 		if c.random.IntN(4) == 0 {
 			c.add("project:%d#viewer@team:staff#member", p)
 		}
+
 		for f := range foldersPerProject {
 			c.add("folder:%d-%d#project@project:%d", p, f, p)
 			if f > 0 {
@@ -159,6 +163,7 @@ func (c *saasCompany) addOrganization() {
 				c.add("folder:%d-%d#viewer@team:%d#member", p, f, c.random.IntN(c.teams))
 			}
 		}
+
 		for d := range documentsPerProject {
 			c.add("document:%d-%d#project@project:%d", p, d, p)
 			c.add("document:%d-%d#folder@folder:%d-%d", p, d, p, c.random.IntN(foldersPerProject))
@@ -268,6 +273,7 @@ type saasWrite struct{ touch, remove []tuple.Tuple }
 func (c *saasCompany) write() saasWrite {
 	u, p, d := c.visit()
 	id, folder, team := c.random.Uint64(), d%foldersPerProject, c.random.IntN(c.teams)
+
 	switch percent := c.random.IntN(100); {
 	case percent < 55:
 		return saasWrite{touch: []tuple.Tuple{

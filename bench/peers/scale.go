@@ -50,11 +50,13 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 	if err != nil {
 		return p, err
 	}
+
 	node, err := bench.StartNode(ctx, binary)
 	if err != nil {
 		return p, err
 	}
 	defer node.Close()
+
 	load := bench.Load{Op: bench.Check, Callers: 64, Rate: scaleRate, Duration: s.duration, Queries: population.Queries(1, 0), Verify: 100}
 	load.Conns, err = dial(node.Addr, "", 1)
 	if err != nil {
@@ -82,6 +84,7 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 		return p, err
 	}
 	p.restart = time.Since(start).Seconds()
+
 	series, err := bench.Measure(ctx, load, []bench.Op{bench.Check}, s.rounds)
 	if err != nil {
 		return p, err

@@ -23,6 +23,7 @@ func measureEtcd(ctx context.Context, p *publisher, s *results.Section) error {
 	if err != nil {
 		return err
 	}
+
 	// Disk speed drifts quickly, so alternate between the systems in many short rounds.
 	m := meter{population: population, duration: p.setting.duration / 2, rounds: 2*p.setting.rounds + 1, timeout: rivalTimeout}
 	table := "| Nodes | Callers | pemba | etcd | Relative throughput |\n|---:|---:|---:|---:|---:|\n"
@@ -36,6 +37,7 @@ func measureEtcd(ctx context.Context, p *publisher, s *results.Section) error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", size.phrase, err)
 		}
+
 		for _, r := range rows {
 			ours, theirs := r.Systems[pembaName], r.Systems["etcd"]
 			ratio := formatShare(ours.ratio(theirs))
@@ -47,6 +49,7 @@ func measureEtcd(ctx context.Context, p *publisher, s *results.Section) error {
 			})
 		}
 	}
+
 	s.Text = fmt.Sprintf("etcd %s also replicates with Raft and syncs each write before responding. Both run with their defaults on the same disk,\n"+
 		"and are nearly empty. Each caller adds or deletes one tuple at a time, through the leader's own gRPC API. In etcd, a tuple is a key. pemba also\n"+
 		"validates it against the schema, and keeps an audit trail. Neither uses request IDs. There are %d rounds of %s, alternating. The ratio is the median\n"+

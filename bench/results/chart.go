@@ -61,6 +61,7 @@ func drawCharts(sections map[string]string) (files map[string]string, markdown s
 	if len(comparisons) == 0 {
 		return nil, "", nil
 	}
+
 	files = map[string]string{}
 	for _, c := range []struct{ kind, title, file string }{
 		{"unique", "Unique checks", "docs/images/checks.svg"},

@@ -119,10 +119,12 @@ func Stale(root string) (map[string]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", page, err)
 	}
+
 	sources := sourcesOf(sections)
 	if markdown != "" {
 		sources["charts"] = fmt.Sprintf(excerptStart, "charts") + markdown + excerptEnd
 	}
+
 	stale := changedFiles(root, charts)
 	for depth, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md"} {
 		names, err := filepath.Glob(filepath.Join(root, pattern))

@@ -54,6 +54,7 @@ func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) 
 	if err := p.requireSafe(); err != nil {
 		return Result{}, err
 	}
+
 	id, err := p.importID(ctx, config)
 	if err != nil {
 		return Result{}, err
@@ -63,6 +64,7 @@ func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) 
 	if err != nil || hasOnlySchema {
 		return schema, err
 	}
+
 	resultOf := func(r client.ImportResult) Result {
 		r.ConsistencyToken = cmp.Or(r.ConsistencyToken, schema.ConsistencyToken)
 		return Result{Written: r.Durable, Resumed: r.Resumed, WriteResult: r.WriteResult, SchemaWarnings: schema.SchemaWarnings}
@@ -83,6 +85,7 @@ func (p *Plan) Import(ctx context.Context, config ImportConfig) (Result, error) 
 			p.config.Progress(Progress{Result: resultOf(r)})
 		},
 	})
+
 	// The server writes batches in order, so the rejected batch is the oldest unacknowledged one.
 	var rejection *client.Error
 	isRejected := errors.As(err, &rejection) && rejection.Reason != client.ReasonUnknownOutcome && !client.IsTemporary(err)
@@ -101,6 +104,7 @@ func (p *Plan) importBatches(ctx context.Context, skip uint64, sent *sentBatches
 			read++
 			return read > skip
 		})
+
 		position := skip
 		for batch, err := range remaining.batches(p.config.BatchSize, true, standsAlone) {
 			if err == nil && slices.ContainsFunc(batch, func(u Update) bool { return u.Op != OpTouch }) {
@@ -110,6 +114,7 @@ func (p *Plan) importBatches(ctx context.Context, skip uint64, sent *sentBatches
 				yield(nil, err)
 				return
 			}
+
 			tuples := make([]tuple.Tuple, len(batch))
 			for i, u := range batch {
 				tuples[i] = u.Tuple
@@ -120,6 +125,7 @@ func (p *Plan) importBatches(ctx context.Context, skip uint64, sent *sentBatches
 				return
 			}
 		}
+
 		if read < skip {
 			yield(nil, fmt.Errorf("the import has reached tuple %d, but this input has only %d; is it another file?", skip, read))
 		}

@@ -53,6 +53,7 @@ func NewPlan(ctx context.Context, c *client.Client, source Source, config Config
 	if err != nil {
 		return nil, err
 	}
+
 	p := &Plan{client: c, config: config, source: source, summary: s.summary}
 	switch {
 	case p.total == 0 && len(config.IfAllowed) > 0:
@@ -71,6 +72,7 @@ func NewPlan(ctx context.Context, c *client.Client, source Source, config Config
 			return nil, err
 		}
 	}
+
 	// A single write needs no order. But if the plan also writes a schema, the server must still check
 	// whether that is a hazard.
 	if p.total == 0 || (p.isAtomic && config.Schema == "") {
@@ -150,6 +152,7 @@ func (p *Plan) order(ctx context.Context, s *survey) error {
 	if p.isAtomic {
 		return nil
 	}
+
 	p.steps = map[updateKind]int{}
 	mayReplace := map[updateKind]bool{}
 	var single []updateKind
@@ -163,6 +166,7 @@ func (p *Plan) order(ctx context.Context, s *survey) error {
 			single = append(single, kind)
 		}
 	}
+
 	if err := p.findMoves(ctx, single); err != nil {
 		return err
 	}
@@ -170,6 +174,7 @@ func (p *Plan) order(ctx context.Context, s *survey) error {
 	if err != nil {
 		return err
 	}
+
 	// A write that moves an object can both grant and revoke access.
 	mixed := slices.AppendSeq(order.UnsafeRelations, maps.Keys(p.last))
 	for _, deletions := range p.moves {

@@ -104,10 +104,12 @@ func (s Source) batches(size int, splitDuplicates bool, needsNext func(Update) b
 				waiting = append(waiting, u)
 				continue
 			}
+
 			isFull := !b.fits(u) || (len(b.updates) > 0 && len(b.updates)+len(waiting) >= size)
 			if isFull && !yield(b.take(), nil) {
 				return
 			}
+
 			for _, earlier := range waiting {
 				b.add(earlier, splitDuplicates)
 			}
@@ -117,6 +119,7 @@ func (s Source) batches(size int, splitDuplicates bool, needsNext func(Update) b
 				return
 			}
 		}
+
 		if len(b.updates) > 0 {
 			yield(b.take(), nil)
 		}

@@ -67,11 +67,13 @@ func newSurvey(source Source, config Config) (*survey, error) {
 		shapes:      map[shape]bool{},
 		conditional: map[uint64]uint64{},
 	}
+
 	now := time.Now()
 	for u, err := range source {
 		if err != nil {
 			return nil, err
 		}
+
 		s.total++
 		s.counts[kindOf(u)]++
 		s.fingerprint = s.fingerprint.extend(u)
@@ -79,11 +81,13 @@ func newSurvey(source Source, config Config) (*survey, error) {
 		if u.IsLast {
 			s.last[kindOf(u).String()] = true
 		}
+
 		fits := s.firstBatch.fits(u) || (config.IgnoreBatchBytes && !s.firstBatch.keys[u.Tuple.Key()])
 		s.isAtomic = s.isAtomic && s.total <= config.BatchSize && fits
 		if s.isAtomic {
 			s.firstBatch.add(u, true)
 		}
+
 		if t := u.Tuple; u.Op != OpDelete && t.IsConditional() {
 			s.conditional[hash(t.Key())] = hash(t)
 			if t.ExpireTime.HasPassed(now) {

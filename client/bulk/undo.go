@@ -236,6 +236,7 @@ func (u *Undo) markMoved(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	toRestore, toDelete := map[tuple.Key]*Change{}, map[tuple.Key]bool{}
 	objects := map[tuple.Filter][]string{}
 	for _, c := range u.changes {
@@ -250,6 +251,7 @@ func (u *Undo) markMoved(ctx context.Context) error {
 			objects[relation] = append(objects[relation], c.Before.Object.ID)
 		}
 	}
+
 	const maxReadIDs = 1000
 	for relation, ids := range objects {
 		for chunk := range slices.Chunk(ids, maxReadIDs) {

@@ -93,6 +93,7 @@ func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) 
 	if err := ctx.Err(); err != nil {
 		return nil, status.FromContextError(err).Err()
 	}
+
 	for {
 		s := c.choose(ctx)
 		c.tried.add(s)
@@ -101,12 +102,14 @@ func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) 
 			c.avoidLeaderless()
 			return s, nil
 		}
+
 		if c.stopped {
 			return s, err
 		}
 		if s.IsEdge() && ctx.Err() == nil && c.leaveEdge(ctx, s, err) {
 			continue
 		}
+
 		if IsRateLimit(err) {
 			c.bestErr, c.bestErrServer = err, s
 			if !c.waitForRateLimit(ctx, s, retryDelay(err)) {
@@ -114,6 +117,7 @@ func (c *Call) Run(ctx context.Context, attempt func(*Server) (*Server, error)) 
 			}
 			continue
 		}
+
 		if !IsTemporary(err) {
 			return s, err
 		}

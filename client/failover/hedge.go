@@ -32,9 +32,11 @@ func (c *Call) Connect(ctx context.Context, s *Server) *Server {
 	if s.IsEdge() || len(c.pool.Servers) == 1 || s.Conn.GetState() == connectivity.Ready {
 		return s
 	}
+
 	remaining := c.remaining(ctx)
 	ctx, cancel := context.WithTimeout(ctx, remaining)
 	defer cancel()
+
 	settled := make(chan *Server, len(c.pool.Servers))
 	go func() {
 		s.connect(ctx)
@@ -45,6 +47,7 @@ func (c *Call) Connect(ctx context.Context, s *Server) *Server {
 		return s
 	case <-time.After(remaining / 2):
 	}
+
 	for _, other := range c.pool.Servers {
 		if !c.excluded(s).has(other) {
 			go func() {
@@ -54,6 +57,7 @@ func (c *Call) Connect(ctx context.Context, s *Server) *Server {
 			}()
 		}
 	}
+
 	winner := <-settled
 	c.tried.add(winner)
 	c.prefer(winner)
@@ -83,6 +87,7 @@ func Hedge[T any](ctx context.Context, c *Call, s *Server, timeout time.Duration
 		value, err := send(ctx, s)
 		return value, s, err
 	}
+
 	first, second := newLane[T](ctx), newLane[T](ctx)
 	// isDecided ensures that there is only one winner. Otherwise two attempts that finish together could
 	// cancel each other.
@@ -96,12 +101,14 @@ func Hedge[T any](ctx context.Context, c *Call, s *Server, timeout time.Duration
 			first.cancel()
 		}
 	})
+
 	first.server = s
 	first.value, first.err = send(first.ctx, s)
 	if timer.Stop() {
 		second.cancel()
 		return first.value, s, first.err
 	}
+
 	isFirstWinner := first.endsRace() && isDecided.CompareAndSwap(false, true)
 	if isFirstWinner {
 		second.cancel()
@@ -109,6 +116,7 @@ func Hedge[T any](ctx context.Context, c *Call, s *Server, timeout time.Duration
 		first.cancel()
 	}
 	<-secondEnded
+
 	if isFirstWinner || !second.hasFinalResult() {
 		return first.value, s, first.err
 	}

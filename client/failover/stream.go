@@ -74,6 +74,7 @@ func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
 			c.StopAfterFailure(ctx, s, err)
 			return s, err
 		}
+
 		if received {
 			err = c.AfterProgress(err)
 		}
@@ -84,6 +85,7 @@ func (st *Stream[R]) Run(ctx context.Context, c *Call) (*Server, error) {
 			c.Progressed(s)
 			c.stayWith(s)
 		}
+
 		switch {
 		case err != errNoResponse: //nolint:errorlint // a wrapped timeout belongs to another call
 		case !received && (s.IsEdge() || st.IsReadOnly):

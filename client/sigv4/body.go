@@ -74,6 +74,7 @@ func replaceBody(r *http.Request, payload string, signature *iamv1.Signature, ac
 	if r.Body == nil {
 		body.Reader = http.NoBody
 	}
+
 	encodings, isChunked := otherEncodings(r.Header)
 	switch {
 	case payload == unsignedChunks || payload == signedChunks || payload == signedChunksTrailer:
@@ -91,6 +92,7 @@ func replaceBody(r *http.Request, payload string, signature *iamv1.Signature, ac
 		// There is nothing to decode or to verify.
 		return nil
 	}
+
 	length := body.remaining
 	// Neither handlers nor net/http read an empty body, so verify it now.
 	if length == 0 {
@@ -98,6 +100,7 @@ func replaceBody(r *http.Request, payload string, signature *iamv1.Signature, ac
 			return err
 		}
 	}
+
 	r.Body = body
 	if isChunked {
 		describeContent(r, length, encodings)
@@ -142,6 +145,7 @@ func (b *checkedBody) Read(p []byte) (n int, err error) {
 	if b.err != nil {
 		return 0, b.err
 	}
+
 	if b.remaining >= 0 {
 		p = p[:min(int64(len(p)), b.remaining)]
 	}
@@ -152,6 +156,7 @@ func (b *checkedBody) Read(p []byte) (n int, err error) {
 		c.sum.Write(p[:n])
 	}
 	b.remaining -= int64(n)
+
 	// Verify as soon as the last byte is read, because a caller that knows the length may not read again.
 	if b.remaining == 0 && err == nil {
 		_, err = io.ReadFull(b.Reader, make([]byte, 1))
@@ -162,6 +167,7 @@ func (b *checkedBody) Read(p []byte) (n int, err error) {
 	if err == io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 		err = b.verify()
 	}
+
 	b.err = err
 	if err != nil && err != io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 		// Withhold the last bytes, so that a caller such as io.ReadFull cannot overlook the error.

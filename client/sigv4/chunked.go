@@ -73,6 +73,7 @@ func (b *checkedBody) decodeChunks(r *http.Request, payload string, signature *i
 			return err
 		}
 	}
+
 	if name := strings.Join(r.Header.Values("X-Amz-Trailer"), ","); name != "" {
 		if payload == signedChunks {
 			return errors.New("X-Amz-Trailer needs X-Amz-Content-Sha256 " + signedChunksTrailer)
@@ -84,6 +85,7 @@ func (b *checkedBody) decodeChunks(r *http.Request, payload string, signature *i
 		b.checksums = append(b.checksums, c.trailer)
 	}
 	b.Reader = c
+
 	// The length of the decoded content is unknown unless a header states it.
 	b.remaining = -1
 	// The decoded length is optional, because boto3 omits it for streams.

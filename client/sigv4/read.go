@@ -58,6 +58,7 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	// The scope is KEY/DATE/REGION/SERVICE/aws4_request.
 	scope := strings.Split(s.credential, "/")
 	if len(scope) != 5 || scope[4] != terminator {
@@ -70,6 +71,7 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	if scope[1] != signedAt.Format("20060102") {
 		return nil, errors.New("the credential of the signature is for another day than X-Amz-Date")
 	}
+
 	out := &iamv1.Signature{
 		AccessKeyId:  scope[0],
 		SessionToken: s.token,
@@ -84,6 +86,7 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	if err := checkFields(out); err != nil {
 		return nil, err
 	}
+
 	texts, err := canonicalRequests(r, query, s, out.GetService())
 	if err != nil {
 		return nil, err
@@ -93,6 +96,7 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	if texts[1] != texts[0] {
 		out.AlternativeStringToSign = head + hashOf(texts[1])
 	}
+
 	if err := replaceBody(r, s.body, out, access); err != nil {
 		return nil, err
 	}

@@ -170,6 +170,7 @@ func TestServe_RequiresKeysAndReloadsTheirFile(t *testing.T) {
 		}
 		return strings.TrimSpace(out)
 	}
+
 	first := key("app")
 	s := startServe(t, "--keys-file", file)
 	for given, want := range map[string]string{"": "the value is empty", "pk1_wrong": "the key is not valid", first: "leader"} {
@@ -180,14 +181,17 @@ func TestServe_RequiresKeysAndReloadsTheirFile(t *testing.T) {
 	if _, output := s.client(); !strings.Contains(output, "requires a key") {
 		t.Errorf("without a key: %s", output)
 	}
+
 	second := key("app")
 	harness.Eventually(t, "the second key works", func() bool { status, _ := s.client("--key", second); return status == cli.ExitOK })
 	if status, output := s.client("--key", first); status != cli.ExitOK {
 		t.Errorf("the first key beside the second: %s", output)
 	}
+
 	watched, output := &harness.Buffer{}, &harness.Buffer{}
 	go run([]string{"tuple", "watch", "--print-tokens", "--addr", s.addr, "--key", first}, strings.NewReader(""), watched, output)
 	harness.Eventually(t, "the watch has started", func() bool { return strings.HasPrefix(watched.String(), "token ") })
+
 	lines := strings.Split(strings.TrimSpace(string(harness.Must(os.ReadFile(file)))), "\n")
 	harness.WriteFile(t, file, "# only the second\n"+lines[1]+" # new\n")
 	harness.Eventually(t, "the first key is refused", func() bool { status, _ := s.client("--key", first); return status == cli.ExitError })
@@ -199,6 +203,7 @@ func TestServe_RequiresKeysAndReloadsTheirFile(t *testing.T) {
 	if status, output := s.client("--key", second); status != cli.ExitOK {
 		t.Errorf("the second key alone: %s", output)
 	}
+
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -206,6 +211,7 @@ func TestServe_RequiresKeysAndReloadsTheirFile(t *testing.T) {
 	if status, output := s.client("--key", second); status != cli.ExitError || !strings.Contains(output, "the key is not valid") {
 		t.Errorf("after the file was emptied: %s", output)
 	}
+
 	if logged := s.log.String(); strings.Contains(logged, first) || strings.Contains(logged, second) {
 		t.Error("the log holds a key")
 	}

@@ -66,12 +66,14 @@ func TestBundle_HasNoTuplesIDsOrSecrets(t *testing.T) {
 	admin := newKey("planted-admin")
 	tenantKey := newKey("planted-app", "--tenants", "planted-tenant")
 	operator := newKey("planted-operator", "--scopes", "cluster")
+
 	masterKey := credential.NewMasterKey().Text()
 	t.Setenv("PEMBA_IAM_MASTER_KEY", masterKey)
 	t.Setenv("AWS_SECRET_ACCESS_KEY", "planted-variable")
 	args := os.Args
 	os.Args = append(slices.Clone(args), "--planted-argument")
 	defer func() { os.Args = args }()
+
 	s := startServe(t, "--keys-file", keys, "--public-url", "https://planted.example.com", "--iam-audiences", "https://user:planted@example.com",
 		"--backup-to", filepath.Join(dir, "planted-backups"), "--iam-metrics-by-key", "--max-depth", "77")
 
@@ -89,6 +91,7 @@ func TestBundle_HasNoTuplesIDsOrSecrets(t *testing.T) {
 			t.Fatalf("%s: got status %d: %s", c.args, status, out)
 		}
 	}
+
 	// The goroutine has profiler labels both while it waits and while it uses the CPU.
 	labelled, stop := context.WithCancel(t.Context())
 	stopped := make(chan struct{})
@@ -100,6 +103,7 @@ func TestBundle_HasNoTuplesIDsOrSecrets(t *testing.T) {
 			}
 		}()
 	})
+
 	out := filepath.Join(dir, "bundle.tar.gz")
 	status, text := run("", operator, "debug", "bundle", "--out", out, "--cpu-profile-duration", "100ms")
 	stop()
@@ -117,6 +121,7 @@ func TestBundle_HasNoTuplesIDsOrSecrets(t *testing.T) {
 			t.Errorf("%s does not contain %q", name, want)
 		}
 	}
+
 	for name, content := range files {
 		for _, secret := range []string{"planted", admin, tenantKey, operator, strings.TrimSpace(masterKey)} {
 			if i := strings.Index(content, secret); i >= 0 {
@@ -124,6 +129,7 @@ func TestBundle_HasNoTuplesIDsOrSecrets(t *testing.T) {
 			}
 		}
 	}
+
 	// The bundle must not have changed what Prometheus gets.
 	if _, metrics := s.get(t, "/metrics"); !strings.Contains(metrics, "planted-admin") {
 		t.Error("the metrics of the admin port do not name the key")
@@ -172,6 +178,7 @@ func TestBundle_ListsWhatAnUnhealthyClusterDoesNotReturn(t *testing.T) {
 			t.Cleanup(s.Stop)
 			return l.Addr().String()
 		}
+
 		closed := virtualnet.Listen(t)
 		closed.Close()
 		down := closed.Addr().String()
@@ -185,11 +192,13 @@ func TestBundle_ListsWhatAnUnhealthyClusterDoesNotReturn(t *testing.T) {
 				{Id: "n3", ErrorMessage: "it is away"}, {Id: "n4", Reachable: true, ClientAddress: "192.0.2.1:50051"},
 			},
 		})
+
 		out := filepath.Join(t.TempDir(), "bundle.tar.gz")
 		status, _, stderr := pemba("", "debug", "bundle", "--out", out, "--addr", down+","+first, "--key", "pk1_key", "--cpu-profile-duration", "0")
 		if status != cli.ExitNo {
 			t.Fatalf("got status %d, want 1: %s", status, stderr)
 		}
+
 		files := readBundle(t, out)
 		want := []string{
 			".._n1/goroutine.pprof", ".._n1/heap.pprof", ".._n1/settings.txt", ".._n1/status.json", "pemba-debug/bundle.json",
@@ -198,6 +207,7 @@ func TestBundle_ListsWhatAnUnhealthyClusterDoesNotReturn(t *testing.T) {
 		if got := slices.Sorted(maps.Keys(files)); !slices.Equal(got, want) {
 			t.Errorf("got the files %q, want %q", got, want)
 		}
+
 		for _, want := range []string{
 			"all files of " + down, "metrics.txt of " + first, "status.json of " + hanging, "node n3: ", "refusing to send the key to 192.0.2.1:50051",
 		} {

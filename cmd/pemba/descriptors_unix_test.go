@@ -77,6 +77,7 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 		t.Skip("floods a real process with connections")
 	}
 	t.Parallel()
+
 	dir, nodePort, adminPort := t.TempDir(), freeport.Addr(), freeport.Addr()
 	s, _ := startLimited(t, "64", filepath.Join(dir, "n1"), "--raft-addr", nodePort, "--admin-addr", adminPort)
 	s.admin = adminPort
@@ -85,6 +86,7 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 		return kill
 	}
 	killReplica := startReplica()
+
 	client := dialPlaintext(t, s.addr)
 	// write writes a schema with a comment of the given size in bytes.
 	write := func(comment int) {
@@ -107,6 +109,7 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 	if status, text := s.get(t, "/readyz"); status != 200 {
 		t.Errorf("/readyz: status %d, %s", status, text)
 	}
+
 	killReplica()
 	// The new node becomes ready only if its connections are accepted.
 	startReplica()()
@@ -123,6 +126,7 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 		}
 		return reply.GetSnapshotIndex() > 0
 	})
+
 	if n := strings.Count(s.log.String(), "running out of file descriptors"); n == 0 || n >= rejections {
 		t.Errorf("%d lines in the log for %d connections, want one a minute for each port:\n%s", n, rejections, s.log)
 	}

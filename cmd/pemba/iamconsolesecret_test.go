@@ -23,6 +23,7 @@ func TestIAM_ConsoleClientSecret(t *testing.T) {
 	owner := filepath.Join(dir, "owner.json")
 	organization := strings.Fields(iamOutput(t, s, "init", "--out", owner, "--key", s.key))[1]
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
+
 	write := func(name, text string) string {
 		t.Helper()
 		harness.WriteFile(t, filepath.Join(dir, name), text)
@@ -30,15 +31,18 @@ func TestIAM_ConsoleClientSecret(t *testing.T) {
 	}
 	file := write("iam.yaml", `organizations: {default: {federations: {all-staff: {issuer: "`+issuer.URL+
 		`", client_ids: [pemba], create_users: true, console_client_id: web, has_console_client_secret: true}}}}`)
+
 	const variable = "PEMBA_CONSOLE_CLIENT_SECRET_DEFAULT_ALL_STAFF"
 	var stderr strings.Builder
 	run([]string{"iam", "apply", file, "--yes", "--addr", s.addr}, strings.NewReader(""), io.Discard, &stderr)
 	if !strings.Contains(stderr.String(), "nothing was done") || !strings.Contains(stderr.String(), variable) {
 		t.Fatal(stderr.String())
 	}
+
 	t.Setenv(variable, "first-sesame")
 	iamOutput(t, s, "apply", file, "--yes")
 	staff := strings.Fields(strings.Split(iamOutput(t, s, "federation", "list", organization), "\n")[1])[0]
+
 	sends := func(want string) {
 		t.Helper()
 		verifier := strings.Repeat("v", 43)
@@ -54,9 +58,11 @@ func TestIAM_ConsoleClientSecret(t *testing.T) {
 		}
 	}
 	sends("first-sesame")
+
 	if again := iamOutput(t, s, "apply", file, "--yes"); strings.Contains(again, "default/") {
 		t.Error("the second run:", again)
 	}
+
 	set := []string{"federation", "update", staff, "--issuer", issuer.URL, "--client-id", "pemba", "--console-client-id", "web"}
 	iamOutput(t, s, append(set, "--console-client-secret-file", write("secret", "second-sesame\n"))...)
 	sends("second-sesame")
@@ -64,6 +70,7 @@ func TestIAM_ConsoleClientSecret(t *testing.T) {
 	if strings.Contains(shown, "sesame") || !strings.Contains(shown, "has_console_client_secret: true") || !strings.Contains(shown, "SetIdentityProvider") {
 		t.Error(shown)
 	}
+
 	iamOutput(t, s, append(set, "--no-console-client-secret")...)
 	sends("")
 }

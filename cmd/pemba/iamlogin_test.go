@@ -54,6 +54,7 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PEMBA_IAM_LOGIN_FILE", file)
+
 	for _, flow := range [][]string{{"--federation", staff}, {"--federation", staff, "--device"}} {
 		issuer.SignIn(map[string]any{"sub": "ann", "exp": time.Now().Add(time.Minute).Unix()})
 		if status, output := signIn(t, s, file, flow...); status != 0 || !strings.Contains(output, "You are signed in") {
@@ -62,6 +63,7 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 		if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 			t.Error(info.Mode(), err)
 		}
+
 		// Users may create the first cloud of an organization, but this organization already has one.
 		status, _, stderr := pemba("", "iam", "cloud", "create", "second", "--organization", organization, "--addr", s.addr)
 		if status == 0 || !strings.Contains(stderr, "federatedUser:aje") || !strings.Contains(stderr, "lacks the permission resource-manager.clouds.create") {
@@ -70,6 +72,7 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 		if status, _, stderr := pemba("", "iam", "whoami", "--addr", "127.0.0.1:1"); status == 0 || !strings.Contains(stderr, "you are signed in at "+s.addr) {
 			t.Errorf("another server gets the token: %s", stderr)
 		}
+
 		data, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -78,6 +81,7 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 		if status, _, stderr := pemba("", "iam", "whoami", "--addr", s.addr); status == 0 || !strings.Contains(stderr, "pemba iam login") {
 			t.Errorf("after the logout: %s", stderr)
 		}
+
 		if err := os.WriteFile(file, data, 0o600); err != nil {
 			t.Fatal(err)
 		}

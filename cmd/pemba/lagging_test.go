@@ -164,6 +164,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 	)
 	c := newThreeNodes(t)
 	by := authz.Caller{Name: "ann"}
+
 	// Each case has the schemas before the first attempt, during it, and after it.
 	for name, schemas := range map[string][3]string{
 		"the node knows only a schema that forbids the write": {bare, wide, wide},
@@ -174,6 +175,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			leader, lagging := c.pick(t)
 			here, _ := serviceOn(t, leader)
 			there, contacted := serviceOn(t, c.nodes[lagging])
+
 			schema := func(source string) {
 				t.Helper()
 				retry(t, func() error {
@@ -188,14 +190,17 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 				}
 				return authz.WriteRequest{RequestID: id, Updates: []authz.Update{{Op: op, Tuple: tp}}}
 			}
+
 			schema(schemas[0])
 			if err := c.nodes[lagging].Wait(harness.Context(t), leader.Store().Revision()); err != nil {
 				t.Fatal(err)
 			}
+
 			c.gates[lagging].Lock()
 			release := sync.OnceFunc(c.gates[lagging].Unlock)
 			t.Cleanup(release)
 			schema(schemas[1])
+
 			try, token := edit(authz.Create, uuid.Must(uuid.NewV7()).String()), ""
 			retry(t, func() error {
 				result, err := testnode.Tenant(t, here, "").Write(harness.Context(t), by, try)
@@ -207,6 +212,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 				return err
 			})
 			schema(schemas[2])
+
 			told := make(chan string, 1)
 			go func() {
 				var again string
@@ -225,6 +231,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			if got := <-told; got != token {
 				t.Errorf("the retry is told %s, the first try was told %s", got, token)
 			}
+
 			c.sameState(t)
 			v, err := leader.Store().View(cluster.DefaultTenant, 0)
 			if err != nil {

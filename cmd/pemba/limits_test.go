@@ -25,12 +25,14 @@ func TestLimits_MaximalValuesReachEveryConsumer(t *testing.T) {
 		t.Skip("copies 18 MiB of the largest tuples")
 	}
 	t.Parallel()
+
 	ctx, dir := harness.Context(t), t.TempDir()
 	s, err := server.Open(ctx, server.Config{DataDir: filepath.Join(dir, "data"), Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
+
 	run := func(stdin string, args ...string) string {
 		t.Helper()
 		status, out, stderr := pemba(stdin, append(args, "--addr", s.Addr(), "--timeout", "1m")...)
@@ -39,6 +41,7 @@ func TestLimits_MaximalValuesReachEveryConsumer(t *testing.T) {
 		}
 		return out
 	}
+
 	long := func(letter string) string { return "a/" + strings.Repeat(letter, tuple.MaxTypeLen-2) }
 	doc, user, caveat := long("d"), long("u"), long("c")
 	source := fmt.Sprintf("use expiration\ncaveat %[3]s(text string) { text.endsWith(\"x\") }\ndefinition %[2]s {}\n"+
@@ -51,6 +54,7 @@ func TestLimits_MaximalValuesReachEveryConsumer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	open := func() *replica.Replica {
 		r, err := replica.Open(ctx, c, replica.Config{MaxStaleness: 100 * cli.WatchIdleTimeout})
 		if err != nil || r.Wait(ctx) != nil {
@@ -60,6 +64,7 @@ func TestLimits_MaximalValuesReachEveryConsumer(t *testing.T) {
 		return r
 	}
 	early := open()
+
 	// Each write has almost 2 MiB. Together they are larger than a message that a client accepts.
 	const writes, perWrite = 9, 30
 	var want []string
@@ -80,6 +85,7 @@ func TestLimits_MaximalValuesReachEveryConsumer(t *testing.T) {
 		}
 		token = result.ConsistencyToken
 	}
+
 	// The first replica receives the tuples as changes, and the second one in a snapshot.
 	for _, r := range []*replica.Replica{early, open()} {
 		for r.Status().Local == 0 {
@@ -92,6 +98,7 @@ func TestLimits_MaximalValuesReachEveryConsumer(t *testing.T) {
 
 	archive := filepath.Join(dir, "archive")
 	run("", "backup", "--out", archive)
+
 	const metadata = `{"why":"test"}`
 	var deletions []tuple.Tuple
 	for _, text := range want {
@@ -101,6 +108,7 @@ func TestLimits_MaximalValuesReachEveryConsumer(t *testing.T) {
 	if _, err := c.Write(ctx, client.WriteRequest{Delete: deletions, MetadataJSON: metadata}); err != nil {
 		t.Fatal(err)
 	}
+
 	for r, err := range c.Watch(ctx, client.WatchRequest{StartToken: token}) {
 		if err != nil || len(r.Changes) != len(want) || r.Changes[len(want)-1].Tuple != last || r.MetadataJSON != metadata {
 			t.Errorf("watch: %d changes, %q, %v", len(r.Changes), r.MetadataJSON, err)
@@ -110,6 +118,7 @@ func TestLimits_MaximalValuesReachEveryConsumer(t *testing.T) {
 	if n := strings.Count(run("", "audit", "--json"), "9999-12-31T23:59:59Z"); n != 2*len(want) {
 		t.Errorf("the audit trail has %d tuples", n)
 	}
+
 	run("", "tenant", "restore", archive, "--as", "copy")
 	if got := strings.Fields(run("", "tuple", "read", "--tenant", "copy", "--latest")); !slices.Equal(got, want) {
 		t.Errorf("the restored tenant has %d other tuples", len(got))

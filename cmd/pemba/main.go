@@ -58,11 +58,13 @@ func execute(ctx context.Context, env *cli.Env, args []string) int {
 	if err == nil {
 		err = cli.CheckHelpTopic(cmd)
 	}
+
 	var sig signalError
 	if err != nil && !cli.IsAfterSignal(err) && errors.As(context.Cause(ctx), &sig) {
 		cli.PrintInterrupted(stderr, err)
 		return cli.ExitSignals + int(sig.Signal)
 	}
+
 	var status cli.ExitStatus
 	switch {
 	case err == nil:
@@ -70,6 +72,7 @@ func execute(ctx context.Context, env *cli.Env, args []string) int {
 	case errors.As(err, &status):
 		return int(status)
 	}
+
 	// If an earlier flag is invalid, parsing stops before it reaches --json.
 	env.JSON = env.JSON || slices.Contains(args, "--json")
 	cli.PrintFailure(stderr, cli.HideKnownSecrets(cli.FormatError(err)))
@@ -77,6 +80,7 @@ func execute(ctx context.Context, env *cli.Env, args []string) int {
 	if errors.As(err, &hint) {
 		fmt.Fprintln(stderr, cli.HideKnownSecrets(hint.Hint))
 	}
+
 	if errors.Is(err, server.ErrFailed) {
 		return cli.ExitFailed
 	}

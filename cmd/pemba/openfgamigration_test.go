@@ -79,12 +79,14 @@ func TestOpenFGAMigration_FollowsAllStores(t *testing.T) {
 		}
 		shop.write("writes", older, tuples...)
 	}
+
 	var reads, requests atomic.Int32
 	proxy := proxyTo(t, source, func(w http.ResponseWriter, r *http.Request) bool {
 		if requests.Add(1)%13 == 0 {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return true
 		}
+
 		// Between two pages, change tuples both before and after the reader's position.
 		if r.URL.Path == "/stores/"+shop.id+"/read" && reads.Add(1) == 2 {
 			shop.write("deletes", "", "doc:0 editor user:ann", "doc:1 editor user:ann", "doc:299 editor user:ann")
@@ -99,6 +101,7 @@ func TestOpenFGAMigration_FollowsAllStores(t *testing.T) {
 		}
 		return false
 	})
+
 	ctx, interrupt := interruptible(t)
 	r := startOpenFGAMigration(ctx, proxy, target, "--follow")
 	// The command begins to follow only after it has copied all stores.
@@ -115,12 +118,14 @@ func TestOpenFGAMigration_FollowsAllStores(t *testing.T) {
 	})
 	shop.assert(older, "doc:a viewer user:cat")
 	empty.model(newerModel)
+
 	interrupt()
 	r.expect(t, cli.ExitOK, "copied the models and 302 tuples", shop.id+" equals the source: 303 tuples", wiki.id+" equals the source: 1 tuple")
 	if said := r.stderr.String(); strings.Count(said, "following") != 1 || strings.Count(said, "comparing") != 1 {
 		t.Errorf("phases are announced for each store: %s", said)
 	}
 	checkMoved(t, target, shop, empty, wiki)
+
 	startOpenFGAMigration(t.Context(), proxy, target).expect(t, cli.ExitOK, shop.id+" equals the source: 303 tuples")
 }
 

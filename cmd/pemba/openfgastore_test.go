@@ -188,6 +188,7 @@ func TestOpenFGAStore_ToolsUseTheNewestModel(t *testing.T) {
 		t.Helper()
 		expectCommand(t, s.addr, status, text, append(strings.Fields(line), "--tenant", s.id)...)
 	}
+
 	expectCommand(t, s.addr, cli.ExitOK, "B\tmy shop\n", "tenant", "list")
 	expect(cli.ExitOK, "doc:a#viewer@user:ann", "why doc:a viewer user:ann")
 	expect(cli.ExitNo, "no path", "why doc:a viewer user:bob")
@@ -209,6 +210,7 @@ func TestOpenFGAStore_ToolsUseTheNewestModel(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer r.Close()
+
 	isViewer := func(user string) bool {
 		t.Helper()
 		ctx := harness.Context(t)
@@ -217,6 +219,7 @@ func TestOpenFGAStore_ToolsUseTheNewestModel(t *testing.T) {
 		if err = cmp.Or(err, r.Wait(harness.Context(t))); err != nil {
 			t.Fatal(err)
 		}
+
 		// Retry until the replica serves the check locally. While it lags, it forwards checks to the cluster.
 		for request.Consistency = client.AtLeast(latest.ConsistencyToken); ; {
 			local := r.Status().Local
@@ -227,9 +230,11 @@ func TestOpenFGAStore_ToolsUseTheNewestModel(t *testing.T) {
 			}
 		}
 	}
+
 	if !isViewer("ann") || isViewer("bob") {
 		t.Error("the replica does not use the newest model")
 	}
+
 	s.write("writes", older, "doc:a editor user:dan")
 	s.model(olderModel)
 	if !isViewer("bob") || !isViewer("dan") {

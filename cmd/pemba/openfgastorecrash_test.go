@@ -41,6 +41,7 @@ func TestOpenFGAStore_ChangesSurviveKills(t *testing.T) {
 	t.Parallel()
 	seed, length := harness.Simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)
+
 	c := &threeProcesses{t: t, dir: t.TempDir()}
 	for i := range 3 {
 		c.addr[i], c.raft[i] = freeport.Addr(), freeport.Addr()
@@ -51,6 +52,7 @@ func TestOpenFGAStore_ChangesSurviveKills(t *testing.T) {
 	for i := range 3 {
 		c.nodes[i].AwaitReady()
 	}
+
 	s := fgaStore{t: t, addr: c.addr[0]}
 	untilOK(t, func() error { return s.create("shop") })
 	untilOK(t, func() error {
@@ -69,6 +71,7 @@ func TestOpenFGAStore_ChangesSurviveKills(t *testing.T) {
 	)
 	defer workers.Wait()
 	defer stop.Store(true)
+
 	for w := range 4 {
 		workers.Go(func() {
 			for n := 0; !stop.Load(); n++ {
@@ -88,6 +91,7 @@ func TestOpenFGAStore_ChangesSurviveKills(t *testing.T) {
 			}
 		})
 	}
+
 	workers.Go(func() {
 		for n := 0; !stop.Load(); n++ {
 			var page []string
@@ -98,6 +102,7 @@ func TestOpenFGAStore_ChangesSurviveKills(t *testing.T) {
 			seen = append(seen, page...)
 		}
 	})
+
 	random := rand.New(rand.NewPCG(seed, 0))
 	awaitWrites := func() {
 		for n, limit := 20+random.IntN(40), harness.Context(t); n > 0; n-- {
@@ -108,6 +113,7 @@ func TestOpenFGAStore_ChangesSurviveKills(t *testing.T) {
 			}
 		}
 	}
+
 	for round, end := 0, time.Now().Add(length); round < 3 || time.Now().Before(end); round++ {
 		awaitWrites()
 		c.nodes[round%3].Kill()
@@ -115,6 +121,7 @@ func TestOpenFGAStore_ChangesSurviveKills(t *testing.T) {
 		c.start(round % 3)
 		c.nodes[round%3].AwaitReady()
 	}
+
 	stop.Store(true)
 	workers.Wait()
 	for more := true; more; {
@@ -133,11 +140,13 @@ func TestOpenFGAStore_ChangesSurviveKills(t *testing.T) {
 		}
 		index[change] = i + 1
 	}
+
 	for change, status := range outcomes.Range {
 		if isUnknown := status == 0 || status == http.StatusConflict; !isUnknown && (status == http.StatusOK) != (index[change.(string)] != 0) {
 			t.Errorf("%s had the status %d, and is change number %d", change, status, index[change.(string)])
 		}
 	}
+
 	for _, addr := range c.addr {
 		var again []string
 		untilOK(t, func() (err error) { again, err = s.at(addr).changes(); return err })

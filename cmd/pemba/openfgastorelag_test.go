@@ -18,6 +18,7 @@ func TestOpenFGAStore_WorksAtOnceOnANodeThatLags(t *testing.T) {
 	c, by, ctx := newThreeNodes(t), authz.Caller{Name: "ann"}, harness.Context(t)
 	leader, lagging := c.pick(t)
 	here, _ := serviceOn(t, leader)
+
 	var store, model string
 	newModel := func(relation string) {
 		text := fmt.Sprintf("definition user {}\ndefinition doc { relation %s: user }", relation)
@@ -34,6 +35,7 @@ func TestOpenFGAStore_WorksAtOnceOnANodeThatLags(t *testing.T) {
 		})
 		newModel(relation)
 	}
+
 	check := func(s *authz.Service, t tuple.Tuple) error {
 		_, err := s.Check(ctx, store, authz.CheckRequest{
 			Model: authz.ModelSelector{ID: model, RequireOpenFGAStore: true},
@@ -52,6 +54,7 @@ func TestOpenFGAStore_WorksAtOnceOnANodeThatLags(t *testing.T) {
 		}
 		return err
 	}
+
 	for i, step := range []struct {
 		change func(relation string)
 		use    func(*authz.Service, tuple.Tuple) error
@@ -60,6 +63,7 @@ func TestOpenFGAStore_WorksAtOnceOnANodeThatLags(t *testing.T) {
 		c.gates[lagging].Lock()
 		release := sync.OnceFunc(c.gates[lagging].Unlock)
 		t.Cleanup(release)
+
 		relation := fmt.Sprint("r", i)
 		step.change(relation)
 		go func() {
@@ -74,5 +78,6 @@ func TestOpenFGAStore_WorksAtOnceOnANodeThatLags(t *testing.T) {
 		})
 		release()
 	}
+
 	c.sameState(t)
 }

@@ -69,6 +69,7 @@ func TestCrash_AnInterruptedImportFailsClosed(t *testing.T) {
 	t.Logf("PEMBA_SEED=%d", seed)
 	c := &crash{t: t, rand: rand.New(rand.NewPCG(seed, 3)), dir: t.TempDir()}
 	c.start()
+
 	const source = "definition user {}\ndefinition doc { relation viewer: user; relation banned: user; permission view = viewer - banned }"
 	var grants, bans strings.Builder
 	for i := range 3000 {
@@ -81,6 +82,7 @@ func TestCrash_AnInterruptedImportFailsClosed(t *testing.T) {
 	if err := os.WriteFile(file, fmt.Appendf(nil, "schema: %q\nrelationships: |-\n%s%s", source, &grants, &bans), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	w := &steppedWorld{c: c, tenant: "default"}
 	w.schema, _ = schema.Parse(source)
 	w.run(source, "schema", "write", "-")
@@ -88,6 +90,7 @@ func TestCrash_AnInterruptedImportFailsClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	client := c.client("import", file, "--batch-size", "2")
 	for seen, limit := 0, 50+c.rand.IntN(200); seen < limit; {
 		reply, err := watch.Recv()
@@ -96,16 +99,19 @@ func TestCrash_AnInterruptedImportFailsClosed(t *testing.T) {
 		}
 		seen += len(reply.GetChanges())
 	}
+
 	c.kill()
 	_ = client.cmd.Process.Kill()
 	_ = client.cmd.Wait()
 	c.start()
 	defer c.kill()
 	halfway := w.allowed(w.state(w.token()))
+
 	output := w.run("", "import", file, "--resume", "--allow", "tuples")
 	if strings.Contains(output, "warning") || !strings.Contains(output, "not counted") {
 		t.Errorf("the import did not resume quietly: %s", output)
 	}
+
 	after := w.allowed(w.state(w.token()))
 	for access := range halfway {
 		if !after[access] {

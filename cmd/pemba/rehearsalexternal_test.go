@@ -328,11 +328,13 @@ func rehearse(t *testing.T, old *realPeer, stores int) {
 		r.stores = append(r.stores, r.addStore(old, 10))
 		r.await(p, "to tenant "+filepath.Base(r.stores[stores]))
 	}
+
 	start := time.Now()
 	freeze()
 	p.Signal(os.Interrupt)
 	r.wantExit(p, cli.ExitOK, "ready to cut over")
 	t.Logf("write freeze of the cutover: %.1fs, estimated as %s", time.Since(start).Seconds(), p.Await(`will take about (\S+)`))
+
 	for _, store := range r.stores {
 		r.wantEqual(store, store, false, false, true, true, true)
 		// Lift a ban, grant, narrow a condition, revoke, and ban.
@@ -356,10 +358,12 @@ func rehearse(t *testing.T, old *realPeer, stores int) {
 	} else {
 		r.wantExit(r.rollBack(), 1, "3 to delete, 3 to write")
 	}
+
 	start = time.Now()
 	r.wantExit(r.rollBack(append(mapping, "--apply")...), 0, "3 to delete, 3 to write, and the")
 	r.wantExit(r.rollBack(mapping...), 0, "equals pemba")
 	t.Logf("write freeze of the rollback: %.1fs", time.Since(start).Seconds())
+
 	for _, store := range r.stores {
 		r.wantEqual(store, store, true, true, false, false, false)
 	}

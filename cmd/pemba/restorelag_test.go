@@ -20,11 +20,13 @@ definition doc {
   relation banned: user
   permission view = viewer - banned
 }`
+
 	c := newThreeNodes(t)
 	leader, lagging := c.pick(t)
 	here, _ := serviceOn(t, leader)
 	there, _ := serviceOn(t, c.nodes[lagging])
 	by := authz.Caller{Name: "ann"}
+
 	load := func(sequence uint64, text string) func() error {
 		return func() error {
 			tp, err := tuple.ParseTuple(text)
@@ -36,6 +38,7 @@ definition doc {
 				return err
 			}
 			defer i.Close()
+
 			if done, _ := i.Progress(); done == sequence {
 				return nil
 			}
@@ -46,6 +49,7 @@ definition doc {
 			return err
 		}
 	}
+
 	view := authz.CheckRequest{Query: authz.Query{
 		Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ben"},
 	}}
@@ -65,6 +69,7 @@ definition doc {
 	retry(t, load(1, "doc:a#viewer@user:ben"))
 	retry(t, func() error { return c.nodes[lagging].Wait(harness.Context(t), leader.Store().Revision()) })
 	rejected()
+
 	// Make the third node the leader.
 	for name, n := range c.nodes {
 		if n != leader && name != lagging {
@@ -76,6 +81,7 @@ definition doc {
 			})
 		}
 	}
+
 	c.gates[lagging].Lock()
 	release := sync.OnceFunc(c.gates[lagging].Unlock)
 	defer release()
@@ -85,6 +91,7 @@ definition doc {
 		return err
 	})
 	rejected()
+
 	release()
 	view.Consistency.Mode = authz.AtLeast
 	retry(t, func() error {

@@ -28,6 +28,7 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 			t.Fatalf("%v: %v\n%s", args, err, out)
 		}
 	}
+
 	stored, err := exec.Command("pemba", "tuple", "write", "--addr", c.addr, "doc:b#viewer@user:ann").Output()
 	if err != nil {
 		t.Fatal(err)
@@ -39,6 +40,7 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer service.Close()
+
 	later, err := tuple.ParseTuple("doc:a#viewer@user:ann")
 	if err != nil {
 		t.Fatal(err)
@@ -47,6 +49,7 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	r, err := replica.Open(harness.Context(t), service, replica.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -66,6 +69,7 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 	}
 	run("restore", archive, "--data-dir", data)
 	c.start()
+
 	startedAt := time.Now()
 	for local := uint64(1); ; local = r.Status().Local {
 		took := time.Since(startedAt)
@@ -80,6 +84,7 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 			if _, err := r.Decide(harness.Context(t), request); err != nil || r.Status().Local == local {
 				t.Errorf("the copy does not answer with a token from before the backup: %v, %+v", err, r.Status())
 			}
+
 			request.Consistency = client.AtLeast(lost.ConsistencyToken)
 			if _, err := r.Decide(harness.Context(t), request); err == nil {
 				t.Error("the token of a lost write is accepted")

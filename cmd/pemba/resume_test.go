@@ -26,11 +26,13 @@ func TestCrash_ImportAndWatchResume(t *testing.T) {
 	c.writeSchema()
 	file := filepath.Join(c.dir, "tuples")
 	harness.WriteFile(t, file, numberedTuples(tuples))
+
 	watch := c.client("tuple", "watch", "--print-tokens")
 	watched := bufio.NewScanner(watch.out)
 	if !watched.Scan() || !strings.HasPrefix(watched.Text(), "token ") {
 		t.Fatalf("the watch began with %q, %s", watched.Text(), watch.stderr)
 	}
+
 	transfer := c.client("import", file, "--batch-size", "20")
 	imported := make(chan error, 1)
 	go func() {
@@ -41,6 +43,7 @@ func TestCrash_ImportAndWatchResume(t *testing.T) {
 		}
 		imported <- err
 	}()
+
 	seen, next := make(map[string]int), 0
 	for done := 0; len(seen) < tuples; {
 		if !watched.Scan() {
@@ -56,9 +59,11 @@ func TestCrash_ImportAndWatchResume(t *testing.T) {
 			c.start()
 		}
 	}
+
 	if err := <-imported; err != nil {
 		t.Errorf("the import ended with %v: %s", err, transfer.stderr)
 	}
+
 	if err := watch.cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
 	}
@@ -71,6 +76,7 @@ func TestCrash_ImportAndWatchResume(t *testing.T) {
 	if !strings.Contains(watch.stderr.String(), "\nresume with --start-token pt1_") {
 		t.Errorf("the watch said %q", watch.stderr)
 	}
+
 	for i := range tuples {
 		if text := numberedTuple(i); seen[text] != 1 {
 			t.Errorf("%s was printed %d times", text, seen[text])

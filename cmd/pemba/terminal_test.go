@@ -63,12 +63,14 @@ func TestTerminal_AddsColorToTheSameWordsAndFitsTables(t *testing.T) {
 		}
 		return stdout
 	}
+
 	write("master.key", mustRun("iam", "master-key"))
 	t.Setenv("PEMBA_ADDR", startServe(t, "--iam-master-key-file", harness.Must(filepath.Abs("master.key"))).addr)
 	write("policy.yaml", terminalPolicy)
 	write("narrow.yaml", strings.Replace(terminalPolicy, "viewer + editor", "viewer", 1))
 	write("wide.yaml", strings.Replace(terminalPolicy, "edit = editor", "edit = editor + viewer", 1))
 	write("empty.zed", "definition user {}")
+
 	mustRun("import", "policy.yaml")
 	mustRun("tenant", "create", "empty")
 	write("before.csv", mustRun("review", "doc:a", "--csv"))
@@ -101,6 +103,7 @@ func TestTerminal_AddsColorToTheSameWordsAndFitsTables(t *testing.T) {
 		if !strings.Contains(colorTags.Replace(got), want) {
 			t.Errorf("pemba %s printed %q, want %q in it", command, colorTags.Replace(got), want)
 		}
+
 		if command == "cluster status" {
 			// A lag or a problem may appear between two runs.
 			continue
@@ -111,6 +114,7 @@ func TestTerminal_AddsColorToTheSameWordsAndFitsTables(t *testing.T) {
 		if words := colorSequence.ReplaceAllString(got, ""); varying.ReplaceAllString(words, "") != varying.ReplaceAllString(piped, "") {
 			t.Errorf("pemba %s printed %q on a terminal, but %q in a pipe", command, words, piped)
 		}
+
 		t.Setenv("FORCE_COLOR", "1")
 		if _, forced, _ := pemba(stdin, strings.Fields(command)...); !strings.Contains(colorTags.Replace(forced), want) {
 			t.Errorf("pemba %s printed %q with FORCE_COLOR, want %q in it", command, colorTags.Replace(forced), want)

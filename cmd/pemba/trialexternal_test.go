@@ -290,6 +290,7 @@ func TestTrialExternal_FindsPlantedDifferencesDuringWrites(t *testing.T) {
 		target, against, migration := p.follow(ctx)
 		const extra, missing = "doc:177#viewer@user:7", "doc:100#viewer@user:guest"
 		p.tamper(target, extra, missing)
+
 		writing, stopWriting := context.WithCancel(ctx)
 		var writers sync.WaitGroup
 		defer writers.Wait()
@@ -307,6 +308,7 @@ func TestTrialExternal_FindsPlantedDifferencesDuringWrites(t *testing.T) {
 				}
 			})
 		}
+
 		r, stdout := runTrial(t, cli.ExitNo, target, append(against, "--queries", log)...)
 		t.Log(stdout)
 		var got []string

@@ -57,8 +57,10 @@ func (l *Ledger) Admit(c *Claim, disk Disk) error {
 	if c.data == nil {
 		return nil
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	c.isOverLimit = false
 	var err error
 	if c.hasAllowance {
@@ -79,6 +81,7 @@ func (l *Ledger) Admit(c *Claim, disk Disk) error {
 	case c.limit > 0:
 		l.Limits.add(c, account{inFlight: 1})
 	}
+
 	if l.inFlight == nil {
 		l.inFlight = map[work.Owner]int64{}
 	}
@@ -168,11 +171,13 @@ func (l *Ledger) takeMemory(c *Claim, revokes bool) error {
 	if c.growth == 0 {
 		return nil
 	}
+
 	m := l.measure()
 	if m.Capacity == 0 || m.Used+c.growth <= m.MaxShare() {
 		l.memoryReserve = reserve{}
 		return nil
 	}
+
 	held := l.Store.Holding(c.tenant, c.owner) + l.inFlight[c.owner]
 	others := m.Used - held
 	if held <= m.MaxShare() {
@@ -181,6 +186,7 @@ func (l *Ledger) takeMemory(c *Claim, revokes bool) error {
 		others -= l.overdraft
 	}
 	share := work.Share(work.DataPart, m.Capacity, max(others, 0), 0)
+
 	if held+c.growth <= share {
 		l.memoryReserve.release(c.owner)
 		return nil
@@ -188,6 +194,7 @@ func (l *Ledger) takeMemory(c *Claim, revokes bool) error {
 	if revokes && held+c.growth <= share+share/shareExcessDivisor {
 		return nil
 	}
+
 	what := fmt.Sprintf("%s holds %d KiB and would exceed its share of the %d KiB for stored data on %s", c.owner, held>>10, m.Capacity>>10, m.Node)
 	if revokes && c.mayUseReserve {
 		l.memoryReserve.refund(c.owner, held)

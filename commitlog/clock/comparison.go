@@ -71,6 +71,7 @@ func (p *Comparison) End(voters int) bool {
 	defer c.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	old := c.verdict.Load()
 	next := &verdict{isFinal: true, skew: p.wall - p.mono, replaced: make(chan struct{})}
 	if wall, mono := c.source(); !next.covers(wall, mono) || time.Duration(mono-p.mono) > maxComparisonTime {
@@ -87,6 +88,7 @@ func (p *Comparison) End(voters int) bool {
 			next.majority = old.majority
 		}
 	}
+
 	own := p.datedBack(c.Read())
 	agreeing := slices.IndexFunc(p.readings, func(r Reading) bool { return p.countAgreeing(r) >= quorum })
 	switch {
@@ -107,6 +109,7 @@ func (p *Comparison) End(voters int) bool {
 		next.problem = describeAhead(own)
 	}
 	c.verdict.Store(next)
+
 	// Set a new anchor to pause or resume the watermark.
 	c.advance(store.Watermark{})
 	a := *c.anchor.Load()
@@ -133,6 +136,7 @@ func (p *Comparison) followMajority(quorum int) *majority {
 		w.Time = min(w.Time, p.reachedBy(quorum, Reading.Time))
 		c.advance(w)
 	}
+
 	slices.SortFunc(p.readings, func(a, b Reading) int {
 		if a.Watermark.Replaces(b.Watermark) {
 			return -1

@@ -53,6 +53,7 @@ func TestDB_AfterARestartAndOnAStandby(t *testing.T) {
 	// A lease renewal that runs into a restart would release the lease and reconnect, in the middle of the steps below.
 	f.resign()
 	postgres.HoldLease(t, f.DB)
+
 	source, err := f.Source(t.Context())
 	harness.NoError(t, err)
 	other, err := open(t, server.NewDatabase(t).FollowerURL, f.file).Source(t.Context())
@@ -92,12 +93,14 @@ func TestDB_AfterARestartAndOnAStandby(t *testing.T) {
 	wantErrorText(t, "pemba_shop.token on a standby", err, "cannot run on a standby")
 	_, err = open(t, d.FollowerURL, f.file).Source(t.Context())
 	wantErrorText(t, "a follower on a standby", err, "accepts writes")
+
 	db := harness.Must(postgres.New(pgconnect.Config{URL: d.FollowerURL, AcceptsStandby: true}, "shop"))
 	db.Use(f.file)
 	defer db.Close()
 	if got, err := db.Source(t.Context()); err != nil || got != source {
 		t.Errorf("got the source %q, %v on the standby, want %q", got, err, source)
 	}
+
 	s, err := db.Snapshot(t.Context())
 	harness.NoError(t, err)
 	if got := pairs(t, s, postgres.Keys{IsAll: true}); got != "1@ann" {

@@ -61,6 +61,7 @@ func (v *verifier) newLayout(ctx context.Context) (*layout, error) {
 	}
 	slices.Sort(l.tables)
 	l.tables = slices.Compact(l.tables)
+
 	// Lock only the views that the role can read. The others are nested inside these, and PostgreSQL locks
 	// nested views automatically, without requiring privileges on them.
 	views, err := s.run(ctx, `SELECT oid::regclass FROM pg_class WHERE relkind = 'v' AND has_schema_privilege(relnamespace, 'USAGE')
@@ -73,6 +74,7 @@ func (v *verifier) newLayout(ctx context.Context) (*layout, error) {
 	if _, err := s.run(ctx, lockStatement(l.locked)); err != nil {
 		return nil, err
 	}
+
 	l.enums, l.composites, err = s.expandTypes(ctx, v.types)
 	if err != nil {
 		return nil, err
@@ -82,6 +84,7 @@ func (v *verifier) newLayout(ctx context.Context) (*layout, error) {
 		return nil, err
 	}
 	l.fingerprint, _ = catalog.describe(l)
+
 	// Read the names after the fingerprint. In the opposite order, a concurrent change could leave outdated
 	// names next to a current fingerprint.
 	rows, err := s.run(ctx, "SELECT "+l.currentNames())
@@ -89,6 +92,7 @@ func (v *verifier) newLayout(ctx context.Context) (*layout, error) {
 		return nil, err
 	}
 	l.names = rows[0][0]
+
 	if l.hasPolicies {
 		// Check the policies again, because a role may have changed since they were first checked.
 		_, err = v.parse(ctx)
@@ -228,6 +232,7 @@ func (s *Snapshot) readCatalog(ctx context.Context, layouts ...*layout) (catalog
 		tables, enums, composites = append(tables, l.tables...), append(enums, l.enums...), append(composites, l.composites...)
 		functions, operators = append(functions, l.functions...), append(operators, l.operators...)
 	}
+
 	rows, err := s.run(ctx, fmt.Sprintf(`
 		SELECT 'table ', c.oid, sha256(textsend(ROW(
 			relname, relnamespace::regnamespace, pg_table_is_visible(c.oid), relowner, relrowsecurity, relforcerowsecurity,
@@ -249,6 +254,7 @@ func (s *Snapshot) readCatalog(ctx context.Context, layouts ...*layout) (catalog
 		UNION ALL SELECT 'operator ', o.oid, ARRAY(SELECT xmin FROM pg_operator WHERE oprname = o.oprname ORDER BY oid)::text, 0
 			FROM pg_operator o WHERE o.oid = ANY (%s)`,
 		literal(triggerPrefix(s.db.name)), array(tables, "oid"), array(enums, "oid"), array(composites, "oid"), array(functions, "oid"), array(operators, "oid")))
+
 	c := catalog{}
 	for _, row := range rows {
 		c[row[0]+row[1]] = row[2]

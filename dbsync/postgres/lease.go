@@ -72,6 +72,7 @@ func (db *DB) Lead(ctx context.Context, takeover time.Duration, waiting func(), 
 	takeover = cmp.Or(takeover, defaultTakeover)
 	ticker := time.NewTicker(min(max(takeover/renewalsPerLease, time.Millisecond), maxRenewalInterval))
 	defer ticker.Stop()
+
 	db.OfferLease(false)
 	for {
 		// The lease is also free if its last renewal appears to be far in the future. That happens if the
@@ -86,6 +87,7 @@ func (db *DB) Lead(ctx context.Context, takeover time.Duration, waiting func(), 
 		if isHeld {
 			break
 		}
+
 		waiting()
 		select {
 		case <-ctx.Done():

@@ -31,6 +31,7 @@ func (v *verifier) verifyKey(ctx context.Context, table syncfile.TableName, fami
 	if key.side == noSide {
 		return nil
 	}
+
 	const allowed = "an integer, a UUID or text with a deterministic collation"
 	columnType, err := v.keyTypeOf(ctx, "SELECT "+identifier(key.column)+" FROM "+tableIdentifier(table))
 	if err != nil {
@@ -39,6 +40,7 @@ func (v *verifier) verifyKey(ctx context.Context, table syncfile.TableName, fami
 	if columnType == "" {
 		return setupErrorf(`the key column %s of %s is not %s; choose another column, or list the table as "all"`, key.column, table, allowed)
 	}
+
 	outputType, err := v.keyTypeOf(ctx, "SELECT q."+string(key.side)+v.query.from)
 	if err != nil {
 		return err
@@ -46,6 +48,7 @@ func (v *verifier) verifyKey(ctx context.Context, table syncfile.TableName, fami
 	if outputType == "" {
 		return setupErrorf(`the column %s of the query is not %s; return the key column unchanged, or list %s as "all"`, key.side, allowed, table)
 	}
+
 	scans, err := v.scans(ctx, fmt.Sprintf("q.%s = %s::%s", key.side, unknownKey, outputType))
 	if err != nil {
 		return err

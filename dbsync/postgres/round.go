@@ -142,11 +142,14 @@ func (r *Round) readMarks(ctx context.Context) error {
 	case rows[0][1] != db.version:
 		return ErrChanged
 	}
+
 	r.visible = visibility(rows[0][0])
 	r.Marks, err = r.marks(ctx)
 	if err != nil {
 		return err
 	}
+
+	// A relation whose layout has changed must be read in full.
 	if db.finished == "" {
 		db.layouts = strings.Fields(rows[0][2])
 	}
@@ -157,6 +160,7 @@ func (r *Round) readMarks(ctx context.Context) error {
 			r.Marks[shape] = keys
 		}
 	}
+
 	// ReadableRows rolls back to this savepoint after a failed query.
 	_, err = r.run(ctx, "SET LOCAL enable_seqscan TO DEFAULT;"+limitQueries+"SAVEPOINT before_rows")
 	return err
@@ -178,6 +182,7 @@ func (r *Round) Finish(ctx context.Context, outcome Outcome) error {
 	r.Close()
 	db := r.db
 	visible := literal(string(r.visible))
+
 	var current []string
 	for shape, digest := range r.layouts {
 		if !slices.Contains(outcome.Stale, shape) {
@@ -190,6 +195,7 @@ func (r *Round) Finish(ctx context.Context, outcome Outcome) error {
 		changes += fmt.Sprintf(", rounds = rounds + 1, snapshot = %s, token = nullif(%s, ''), obstacle = %s",
 			visible, literal(outcome.Token), literal(outcome.Obstacle))
 	}
+
 	sources, keys := encodeMarks(outcome.Keep)
 	isCurrent := fmt.Sprintf("%s AND registration = %s AND %s", db.hasFence(), literal(outcome.Fence.RegistrationID), db.isSameRun())
 	rows, err := db.work.query(ctx, fmt.Sprintf(`
@@ -206,6 +212,7 @@ func (r *Round) Finish(ctx context.Context, outcome Outcome) error {
 	if len(rows) == 0 {
 		return ErrFenced
 	}
+
 	db.fence, db.finished, db.layouts = outcome.Fence, r.visible, slices.Collect(maps.Values(r.layouts))
 	db.watchdog.stalls.Store(0)
 	return nil

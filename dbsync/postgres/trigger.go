@@ -121,6 +121,7 @@ func (t trigger) body(unchanged string) string {
       END;
     END IF;`, unchanged)
 	insert := fmt.Sprintf("INSERT INTO %s.marks (source, key) VALUES (%s,", identifier(schemaOf(t.sync)), literal(t.source()))
+
 	if t.column == "" {
 		return fmt.Sprintf(`
   BEGIN
@@ -129,6 +130,7 @@ func (t trigger) body(unchanged string) string {
     RETURN NULL;
   END `, skip, insert)
 	}
+
 	return fmt.Sprintf(`
   DECLARE
     key text;

@@ -85,6 +85,8 @@ func (v *verifier) verify(ctx context.Context) error {
 	if err := v.verifyFunctions(ctx, tree); err != nil {
 		return err
 	}
+
+	// Compare the tables that the query reads with those that the file lists.
 	read, err := v.catalog(ctx, "SELECT unnest("+array(captures(relationField, tree), "oid")+")")
 	if err != nil {
 		return err
@@ -99,6 +101,7 @@ func (v *verifier) verify(ctx context.Context) error {
 			return setupErrorf("%s is a view, which cannot have the triggers; list the tables that it reads instead", table.Name)
 		}
 	}
+
 	listed := slices.Concat(families...)
 	v.relations = slices.Concat(read, listed)
 	for _, e := range v.relations {
@@ -106,10 +109,12 @@ func (v *verifier) verify(ctx context.Context) error {
 			return err
 		}
 	}
+
 	// Planning also checks the privileges.
 	if _, err := v.scans(ctx, "true"); err != nil {
 		return err
 	}
+
 	for i, table := range v.relation.Tables {
 		if !slices.ContainsFunc(families[i], func(e catalogEntry) bool { return slices.Contains(read, e) }) {
 			v.warnf("the query does not read the table %s; remove it from \"tables\"", table.Name)
@@ -120,6 +125,7 @@ func (v *verifier) verify(ctx context.Context) error {
 			}
 		}
 	}
+
 	v.report.Columns = Columns{HasRelation: v.query.has("relation"), HasCaveat: v.query.has("caveat"), HasExpiration: v.query.has("expires")}
 	return v.checkMarks(ctx, &v.report.TriggerErr, func() error { return v.verifyTriggers(ctx) })
 }
@@ -196,9 +202,11 @@ func (v *verifier) verifyFunctions(ctx context.Context, tree string) error {
 	if err != nil {
 		return err
 	}
+
 	dependsOnTime := timeValue.MatchString(tree) || timeLiteral.MatchString(v.relation.Query)
 	for _, row := range rows {
 		signature, isImmutable, isVolatile, isBuiltIn, isCompiled := row[0], row[1] == "i", row[1] == "v", row[2] == sqlTrue, row[3] == sqlTrue
+
 		switch {
 		case isImmutable && (isBuiltIn || isCompiled):
 		case !isBuiltIn:
@@ -209,6 +217,7 @@ func (v *verifier) verifyFunctions(ctx context.Context, tree string) error {
 			return setupErrorf("the query calls %s, whose result can change without a change to the listed tables; remove the call", signature)
 		}
 	}
+
 	if sessionValue.MatchString(tree) {
 		return setupErrorf("the query uses TABLESAMPLE or a value of the session such as CURRENT_USER, so the tables do not determine its result; remove that part")
 	}

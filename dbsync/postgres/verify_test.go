@@ -62,6 +62,7 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 	pgtest.Query(t, d.SuperuserURL, looseCollation)
 	d.Exec(t, verifiedTables)
 	pgtest.Query(t, d.SuperuserURL, "CREATE VIEW strangers_view AS TABLE secret; ALTER VIEW strangers_view OWNER TO "+d.AppRole+";"+foreignTables)
+
 	const (
 		fromM      = "SELECT t AS object, u AS subject FROM "
 		byObject   = "m: {object: t}"
@@ -167,6 +168,7 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 		db := open(t, d.FollowerURL, parse(t, fileOf(c.query, c.tables)))
 		found := report(t, db)
 		db.Close()
+
 		err := cmp.Or(found.Err, found.KeyErr)
 		got := ""
 		if errors.As(err, new(*postgres.SetupError)) {
@@ -176,6 +178,7 @@ func TestVerify_AcceptsOnlyQueriesWhoseChangesAreMarked(t *testing.T) {
 		} else if len(found.Warnings) > 0 {
 			got = "warning: " + strings.Join(found.Warnings, "\n")
 		}
+
 		kind, part, _ := strings.Cut(c.want, ": ")
 		if !strings.HasPrefix(got, kind) || !strings.Contains(got, part) || (c.want == "" && got != "") {
 			t.Errorf("%s with {%s}:\ngot  %s\nwant %s", c.query, c.tables, got, c.want)

@@ -134,6 +134,7 @@ func (p parser) file(node *yaml.Node) (*File, error) {
 	if err := CheckName(text(name)); err != nil {
 		return nil, p.errorf(name, "%w", err)
 	}
+
 	entries, err := p.entries(relations, `"relations"`)
 	if err != nil {
 		return nil, err
@@ -141,6 +142,7 @@ func (p parser) file(node *yaml.Node) (*File, error) {
 	if len(entries) == 0 {
 		return nil, p.errorf(relations, `"relations" is empty; add a key such as doc#viewer@user`)
 	}
+
 	file := &File{Path: p.path, Name: name.Value}
 	if node := fields["max_age"]; node != nil {
 		file.MaxAge, err = time.ParseDuration(text(node))
@@ -148,6 +150,7 @@ func (p parser) file(node *yaml.Node) (*File, error) {
 			return nil, p.errorf(node, `"max_age" must be a duration of at least a minute, such as 90s or 5m`)
 		}
 	}
+
 	for _, e := range entries {
 		relation, err := p.relation(e)
 		if err != nil {
@@ -189,6 +192,7 @@ func (p parser) relation(e entry) (Relation, error) {
 		return Relation{}, err
 	}
 	shape := shapes[0]
+
 	fields, err := p.fields(e.value, shape.String(), "query", "tables")
 	if err != nil {
 		return Relation{}, err
@@ -196,10 +200,12 @@ func (p parser) relation(e entry) (Relation, error) {
 	if fields["query"] == nil || fields["tables"] == nil {
 		return Relation{}, p.errorf(e.key, `%s needs the keys "query" and "tables"`, shape)
 	}
+
 	relation := Relation{Shape: shape, Shapes: shapes, Query: strings.TrimRight(text(fields["query"]), "; \t\r\n"), Line: e.key.Line}
 	if relation.Query == "" || strings.ContainsRune(relation.Query, 0) {
 		return Relation{}, p.errorf(fields["query"], "the query of %s must be the text of a SELECT statement", shape)
 	}
+
 	entries, err := p.entries(fields["tables"], `"tables"`)
 	if err != nil {
 		return Relation{}, err

@@ -117,6 +117,7 @@ func (s *service) Create(ctx context.Context, r *instancegroup.CreateInstanceGro
 	if err := s.iam.authorize(ctx, token, "compute.instanceGroups.create", iamclient.Folder(r.GetFolderId())); err != nil {
 		return nil, err
 	}
+
 	spec := &instancegroup.InstanceGroup{
 		Id:                          uuid.NewString(),
 		FolderId:                    r.GetFolderId(),
@@ -136,6 +137,7 @@ func (s *service) Create(ctx context.Context, r *instancegroup.CreateInstanceGro
 	if err := validateSpec(spec); err != nil {
 		return nil, err
 	}
+
 	if err := s.iam.register(ctx, spec.Id, spec.FolderId, spec.ServiceAccountId, token); err != nil {
 		// The registration may have succeeded in spite of the error, so undo it.
 		if isOutcomeUnknown(err) {
@@ -143,10 +145,12 @@ func (s *service) Create(ctx context.Context, r *instancegroup.CreateInstanceGro
 		}
 		return nil, err
 	}
+
 	g := &group{iam: s.iam, cloud: s.cloud, current: spec}
 	s.mu.Lock()
 	s.groups[spec.Id] = g
 	s.mu.Unlock()
+
 	metadata := &instancegroup.CreateInstanceGroupMetadata{InstanceGroupId: spec.Id}
 	return s.change(g, "Create instance group", metadata, func(*instancegroup.InstanceGroup) error { return nil })
 }

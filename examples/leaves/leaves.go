@@ -104,6 +104,7 @@ func (l *Library) filter(ctx context.Context, user tuple.Subject, ids []string) 
 	if err != nil {
 		return nil, err
 	}
+
 	var allowed []string
 	for len(ids) > 0 {
 		var batch []client.Check
@@ -119,6 +120,7 @@ func (l *Library) filter(ctx context.Context, user tuple.Subject, ids []string) 
 		for i := range batch {
 			batch[i].ContextualTuples = contextual
 		}
+
 		response, err := l.Pemba.BatchCheck(ctx, batch)
 		if err != nil {
 			return nil, fmt.Errorf("check documents: %w", err)

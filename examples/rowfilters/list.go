@@ -71,6 +71,7 @@ func List(ctx context.Context, pemba *client.Client, db *sql.DB, user tuple.Subj
 func LoadMore(ctx context.Context, pemba *client.Client, db *sql.DB, user tuple.Subject, after *Document) (page []Document, err error) {
 	where, args, batchSize := "true", []any{}, 500
 	check := func(rows []Document) ([]Document, error) { return checkRows(ctx, pemba, user, rows) }
+
 	filter, err := pemba.RowFilter(ctx, client.RowFilterRequest{Type: "document", Permission: "view", Subject: user, Columns: columns})
 	if err == nil {
 		where, args, err = filter.SQL(client.PostgreSQL)
@@ -82,6 +83,7 @@ func LoadMore(ctx context.Context, pemba *client.Client, db *sql.DB, user tuple.
 	if err != nil && !isTooLarge(err) {
 		return nil, err
 	}
+
 	for {
 		rows, err := readAfter(ctx, db, where, args, after, batchSize)
 		if err != nil {
@@ -91,6 +93,7 @@ func LoadMore(ctx context.Context, pemba *client.Client, db *sql.DB, user tuple.
 		if err != nil {
 			return nil, err
 		}
+
 		page = append(page, allowed...)
 		if len(page) >= pageSize || len(rows) < batchSize {
 			return page[:min(len(page), pageSize)], nil

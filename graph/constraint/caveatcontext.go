@@ -92,6 +92,7 @@ func (g *contextGuesser) search(caveat *schema.Caveat, want bool) (guess, error)
 	if err != nil {
 		return guess{}, err
 	}
+
 	scalars := scalarsOf(caveat.Body)
 	candidates := make([][]any, len(caveat.Params))
 	for i, p := range caveat.Params {
@@ -103,16 +104,19 @@ func (g *contextGuesser) search(caveat *schema.Caveat, want bool) (guess, error)
 			return guess{}, nil
 		}
 	}
+
 	random := rand.New(rand.NewPCG(1, 1))
 	for attempt := range maxGuesses {
 		if err := g.pause(); err != nil {
 			return guess{}, err
 		}
+
 		// Start with the simplest candidates, which come first, and widen the choice with each few attempts.
 		args := map[string]any{}
 		for i, p := range caveat.Params {
 			args[p.Name] = candidates[i][random.IntN(min(len(candidates[i]), 1+attempt/4))]
 		}
+
 		got, missing, err := compiled.EvalQuick(args)
 		if err == nil && len(missing) == 0 && got == want {
 			return newGuess(args), nil
@@ -150,6 +154,7 @@ func scalarsOf(body string) []any {
 			values = append(values, key)
 			continue
 		}
+
 		text := literal[1 : len(literal)-1]
 		values = append(values, text)
 		// For a network such as 10.0.0.0/8, also try its first address.
@@ -157,6 +162,7 @@ func scalarsOf(body string) []any {
 			values = append(values, address)
 		}
 	}
+
 	return append(values, number(1), number(0), number(2), "a", "b", "10.0.0.1", "192.0.2.1", "10.0.0.0/8", "YQ==",
 		"2030-01-01T12:00:00Z", "2000-01-01T00:00:00Z", "2100-01-01T00:00:00Z", "1h", "0s", "10000h")
 }
@@ -168,10 +174,12 @@ func valuesOf(t *schema.ParamType, scalars []any, nesting int) []any {
 	if t.Elem == nil {
 		return slices.Clone(scalars)
 	}
+
 	var elements []any
 	if nesting <= maxGuessedNesting {
 		elements = valuesOf(t.Elem, scalars, nesting+1)
 	}
+
 	if t.Name == "list" {
 		values := []any{[]any{}}
 		for _, e := range elements {
@@ -179,6 +187,7 @@ func valuesOf(t *schema.ParamType, scalars []any, nesting int) []any {
 		}
 		return values
 	}
+
 	values := []any{map[string]any{}}
 	for _, scalar := range scalars {
 		key, isText := scalar.(string)

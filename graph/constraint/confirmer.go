@@ -46,11 +46,13 @@ func (c *confirmer) confirm(ctx context.Context, found *prove.Counterexample) (b
 		}
 		hierarchy.Put(t.Tuple)
 	}
+
 	if c.graph == nil {
 		if err := c.compile(); err != nil {
 			return false, err
 		}
 	}
+
 	subject := tuple.Subject{Type: found.Subject.Type, ID: found.Subject.ID}
 	q := &graph.Query{Object: found.Object, Permission: invariantPermission, Subjects: []tuple.Subject{subject}, Scheduler: c}
 	q.Limits.Contextual = len(found.Tuples)
@@ -60,6 +62,7 @@ func (c *confirmer) confirm(ctx context.Context, found *prove.Counterexample) (b
 		}
 		q.Contextual = append(q.Contextual, t.Tuple)
 	}
+
 	result, err := c.graph.Check(ctx, c.view, q)
 	return err == nil && result.Decision == graph.Allowed, c.pause()
 }

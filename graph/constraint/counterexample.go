@@ -34,6 +34,7 @@ func newCounterexample(found *prove.Counterexample, s *schema.Schema, invariant 
 		}
 		return renamed[o]
 	}
+
 	c := &Counterexample{Subject: rename(found.Subject), Object: rename(found.Object), Permission: firstName(invariant.Expr), Lines: []string{}}
 	for _, t := range found.Tuples {
 		t.Object = rename(t.Object)
@@ -46,6 +47,7 @@ func newCounterexample(found *prove.Counterexample, s *schema.Schema, invariant 
 		}
 		c.Lines = append(c.Lines, t.String())
 	}
+
 	for _, r := range found.Doubled() {
 		if slices.ContainsFunc(s.Definition(r.Type).Relation(r.Name).Types, schema.TypeRestriction.FitsSingle) {
 			c.Lines = append(c.Lines, fmt.Sprintf(`// If no %s has two tuples in %s, add %s to the list "single".`, r.Type, r.Name, r))

@@ -83,6 +83,7 @@ func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, 
 		if err := pause(); err != nil {
 			return nil, err
 		}
+
 		name, err := pause.ParseSingle(s, text)
 		r := Result{Constraint: "single " + oneLine(text), IsRelation: true, ErrorText: errorTextOf(err)}
 		switch {
@@ -93,6 +94,7 @@ func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, 
 		}
 		results = append(results, r)
 	}
+
 	for _, text := range set.Acyclic {
 		r := Result{Constraint: "acyclic " + oneLine(text), IsRelation: true}
 		if !slices.Contains(set.Single, text) {
@@ -100,6 +102,7 @@ func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, 
 		}
 		results = append(results, r)
 	}
+
 	names := newNamer(taken)
 	contexts := &contextGuesser{pause: pause, schema: s, known: map[caveatValue]guess{}}
 	for _, text := range set.Never {
@@ -107,6 +110,7 @@ func Check(ctx context.Context, pause schema.Pauser, s *schema.Schema, set Set, 
 		if err != nil {
 			return nil, err
 		}
+
 		if found != nil {
 			lacking, err := contexts.addContexts(found.Tuples)
 			if err != nil {
@@ -132,6 +136,7 @@ func decide(
 	if err := pause(); err != nil {
 		return r, nil, err
 	}
+
 	typ, expression, _ := strings.Cut(text, ":")
 	invariant, err := pause.ParseInvariant(s, typ, expression)
 	var result prove.Result
@@ -144,6 +149,7 @@ func decide(
 	if r.ErrorText != "" {
 		return r, nil, nil
 	}
+
 	r.Invariant, r.Verdict, r.Reason = invariant, result.Verdict, result.Reason
 	for _, relation := range result.Cyclic {
 		if !slices.Contains(set.Acyclic, relation.String()) {

@@ -211,12 +211,14 @@ func (e *evaluator) list(key atomKey) (accesses []Access) {
 		types = append(types, s.graph.SubjectTypes(key.object.Type, key.name)...)
 	}
 	slices.Sort(types)
+
 	// The result counts toward the memory limit only while it is being built.
 	size := 0
 	defer func() {
 		e.size -= size
 		e.heldSize -= size
 	}()
+
 	for _, typ := range slices.Compact(types) {
 		first, index := len(accesses), map[string]int{}
 		unlisted := denied(key, tuple.Subject{})
@@ -230,6 +232,7 @@ func (e *evaluator) list(key atomKey) (accesses []Access) {
 					index[id] = len(accesses)
 					accesses = append(accesses, Access{Object: key.object, Permission: key.name, Subject: tuple.Subject{Type: typ, ID: id}})
 				}
+
 				*accesses[index[id]].outcome(side) = o
 				if id == tuple.Wildcard {
 					*unlisted.outcome(side) = o
@@ -240,6 +243,7 @@ func (e *evaluator) list(key atomKey) (accesses []Access) {
 				return nil
 			}
 		}
+
 		// A subject that is missing from one list has the decision of that list's wildcard.
 		for i := first; i < len(accesses); i++ {
 			accesses[i].Before = cmp.Or(accesses[i].Before, unlisted.Before)
@@ -256,6 +260,7 @@ func (e *evaluator) listSide(side int, key atomKey, typ string, yield func(id st
 	if s.relations[key.member()] == nil || !s.types[typ] {
 		return true
 	}
+
 	cost, err := s.graph.ListSubjects(e.ctx, e.view, &graph.SubjectsQuery{
 		Object:     key.object,
 		Permission: key.name,
@@ -270,6 +275,7 @@ func (e *evaluator) listSide(side int, key atomKey, typ string, yield func(id st
 		ok = ok && yield(l.ID, o)
 		return ok
 	})
+
 	e.settle(cost.Reads + readsPerScan + len(s.overrides))
 	if err != nil {
 		// Let outcomeOf classify the error. Unless it is an exceeded limit, this stops the whole comparison.

@@ -160,6 +160,7 @@ func (s *Accesses) add(a Access, isNewObject, isNewSubject bool, examples int, r
 	} else if s.SubjectType != a.Subject.Type {
 		s.SubjectType = ""
 	}
+
 	if isNewObject {
 		s.Objects++
 	}
@@ -167,6 +168,7 @@ func (s *Accesses) add(a Access, isNewObject, isNewSubject bool, examples int, r
 		s.Subjects++
 	}
 	s.HasWildcard = s.HasWildcard || a.Subject.IsWildcard()
+
 	if len(s.Sample) < examples {
 		s.Sample = append(s.Sample, a)
 	} else if i := random.IntN(s.Count); i < examples {
@@ -196,13 +198,16 @@ func Compare(ctx context.Context, v store.View, q *Query) (*Result, error) {
 	if c.err != nil {
 		return &Result{}, c.err
 	}
+
 	if q.Time > 0 {
 		var cancel context.CancelFunc
 		c.ctx, cancel = context.WithTimeout(ctx, q.Time-time.Since(c.start))
 		defer cancel()
 	}
+
 	permissions := c.model.targets(q)
 	c.run(permissions)
+
 	// Exhausting q.Reads or q.Time only makes the result incomplete.
 	isOutOfTime := c.ctx.Err() != nil && ctx.Err() == nil
 	if c.err != nil && !errors.Is(c.err, errReadLimit) && !isOutOfTime {

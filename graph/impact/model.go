@@ -85,6 +85,7 @@ func newModel(ctx context.Context, v store.View, q *Query) (*model, error) {
 			// Both sides have the same schema, and its edges have already been added.
 			break
 		}
+
 		for _, d := range m.sides[i].graph.Schema().Definitions {
 			for _, r := range d.Relations {
 				if err := pause(ctx, q.Scheduler); err != nil {
@@ -95,6 +96,7 @@ func newModel(ctx context.Context, v store.View, q *Query) (*model, error) {
 			}
 		}
 	}
+
 	m.addTupleCauses(v, q)
 	return m, m.addSchemaCauses(ctx, v, q)
 }
@@ -149,6 +151,7 @@ func (m *model) addEdges(s *side, dependent Member, e schema.Expr, added addedSe
 			m.readers[relation] = append(m.readers[relation], r)
 		}
 	}
+
 	switch e := e.(type) {
 	case *schema.Ref:
 		use(edge{used: Member{dependent.Type, e.Name}, dependent: dependent})
@@ -237,6 +240,7 @@ func (m *model) targets(q *Query) []Permission {
 				if !isReached[member] || r.IsHelper() || (s.graph.Schema().IsPrivate(r) && member != q.Relation) {
 					continue
 				}
+
 				isComparable := r.Rewrite != nil || !hasPermissions || !m.isUsed(member) || member == q.Relation
 				if isComparable && (q.Old == q.New || mayChange(member)) {
 					// Clear the mark, so that a member that exists in both schemas is returned only once.

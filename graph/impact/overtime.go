@@ -57,12 +57,14 @@ func CompareOverTime(ctx context.Context, v store.View, q Query) (*Result, error
 		}
 		return false
 	}
+
 	hasTimeLeft := func() bool { return q.Time == 0 || time.Until(end) > 0 }
 	for ; len(times) > 0 && !seen.isFull() && hasTimeLeft(); times = times[1:] {
 		q.Now = times[0]
 		if q.Time > 0 {
 			q.Time = max(time.Until(end), 1)
 		}
+
 		// Later comparisons cover no additional permissions, so the lookups in the map always succeed. A
 		// tuple change that is a no-op now is also a no-op later.
 		later, err := Compare(ctx, v, &q)
@@ -95,10 +97,12 @@ func laterTimes(v store.View, q *Query) (times []int64) {
 	for traits := range v.Shapes() {
 		othersExpire = othersExpire || traits.Expiring
 	}
+
 	for _, t := range q.Tuples {
 		if IsNoop(v, t, q.Now) {
 			continue
 		}
+
 		// Find the times at which the old and the new version of the tuple expire.
 		before, after := q.Now, q.Now
 		if old, ok := v.Stored(t.Key()); ok {
@@ -107,6 +111,7 @@ func laterTimes(v store.View, q *Query) (times []int64) {
 		if t.Effect != graph.EffectHide {
 			after = cmp.Or(t.ExpireTime.UnixNano(), unixnano.Forever)
 		}
+
 		if before != after {
 			times = append(times, min(before, after))
 		}
@@ -114,6 +119,7 @@ func laterTimes(v store.View, q *Query) (times []int64) {
 			times = append(times, max(before, after)-1)
 		}
 	}
+
 	slices.Sort(times)
 	return slices.DeleteFunc(slices.Compact(times), func(t int64) bool { return t <= q.Now })
 }

@@ -33,6 +33,7 @@ func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Query) err
 	if q.Old == q.New {
 		return nil
 	}
+
 	isChangedCaveat := map[string]bool{}
 	for _, c := range q.Changes {
 		if c.Decl == schema.DeclCaveat {
@@ -55,6 +56,7 @@ func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Query) err
 		if err := pause(ctx, q.Scheduler); err != nil {
 			return err
 		}
+
 		if kinds := m.changedKinds(member, isChangedCaveat); len(kinds) > 0 {
 			m.addChangedTuples(member, nil, func(t tuple.Tuple) bool {
 				return kinds[kind{
@@ -66,6 +68,7 @@ func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Query) err
 				}]
 			})
 		}
+
 		d := &exprDiff{model: m, member: member, tuples: tuples, added: map[causeKey]bool{}, covered: map[sideMember]bool{}}
 		d.compare(m.sides[0].body(member), m.sides[1].body(member))
 	}
@@ -92,6 +95,7 @@ func (m *model) changedKinds(member Member, isChangedCaveat map[string]bool) map
 			}
 		}
 	}
+
 	changed := map[kind]bool{}
 	for k, sides := range accepting {
 		if sides[0] != sides[1] || isChangedCaveat[k.caveat] {
@@ -129,6 +133,7 @@ func (d *exprDiff) compare(old, next schema.Expr) {
 	if schema.PrintExpr(old) == schema.PrintExpr(next) {
 		return
 	}
+
 	switch {
 	case is[*schema.Exclusion](old) || is[*schema.Exclusion](next):
 		a, b := asExclusion(old), asExclusion(next)
@@ -149,6 +154,7 @@ func (d *exprDiff) compare(old, next schema.Expr) {
 			return
 		}
 	}
+
 	d.cover(d.sides[0], d.member, old)
 	d.cover(d.sides[1], d.member, next)
 }

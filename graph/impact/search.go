@@ -260,6 +260,7 @@ func (s *search) compareEverybody() {
 func (s *search) compareGroups() {
 	size := func(g *group) int { return len(g.atoms) * len(g.subjects) }
 	slices.SortStableFunc(s.groups, func(a, b *group) int { return cmp.Compare(size(a), size(b)) })
+
 	// pending maps each subject that has not been compared yet to its groups.
 	pending := map[tuple.Subject][]*group{}
 	for _, g := range s.groups {
@@ -270,6 +271,7 @@ func (s *search) compareGroups() {
 			pending[subject] = append(pending[subject], g)
 		}
 	}
+
 	// The first pass skips the subjects whose probe shows no difference. The second pass compares them.
 	for _, isProbing := range []bool{true, false} {
 		for _, g := range s.groups {
@@ -280,11 +282,13 @@ func (s *search) compareGroups() {
 				if pending[subject] == nil {
 					continue
 				}
+
 				if isProbing && len(g.atoms) > s.Old.Thresholds().ProbeAbove {
 					if a := s.check(g.atoms[0].atomKey, subject); !a.mayDiffer() {
 						continue
 					}
 				}
+
 				s.compareSubject(subject, pending[subject]...)
 				delete(pending, subject)
 			}
@@ -308,6 +312,7 @@ func (s *search) compareSubject(subject tuple.Subject, groups ...*group) {
 // order to reach the target permission early.
 func (s *search) spread(groups []*group, differs func(*atom) bool) {
 	s.visit++
+
 	// A frame is a position among the dependents of an atom.
 	type frame struct {
 		of   *atom
@@ -319,12 +324,14 @@ func (s *search) spread(groups []*group, differs func(*atom) bool) {
 		// starting atoms.
 		stack = append(stack, frame{of: &atom{dependents: g.atoms}})
 	}
+
 	for len(stack) > 0 && s.spend(1) && !s.hasCountedEnough() {
 		top := &stack[len(stack)-1]
 		if top.next == len(top.of.dependents) && !s.expand(top.of) {
 			stack = stack[:len(stack)-1]
 			continue
 		}
+
 		a := top.of.dependents[top.next]
 		top.next++
 		if a.visit != s.visit {
@@ -380,6 +387,7 @@ func (s *search) followBatch(a *atom, e *edge) (last *tuple.Key) {
 		s.isIncomplete = true
 		return nil
 	}
+
 	read := 0
 	s.scanAfter(e.filter(a.atomKey), a.after, func(t tuple.Tuple) bool {
 		a.dependents = s.appendAtom(a.dependents, atomKey{t.Object, e.dependent.Name})
@@ -400,6 +408,7 @@ func (s *search) count(current *atom, a Access) {
 	if current.member() != s.out.Member || (s.Include != nil && !s.Include(a)) {
 		return
 	}
+
 	category := categoryUncertain
 	switch a.Direction() {
 	case 1:
@@ -407,6 +416,7 @@ func (s *search) count(current *atom, a Access) {
 	case -1:
 		category = categoryLost
 	}
+
 	isNewObject := !current.isCounted[category]
 	isNewSubject := s.lastVisit[category] != s.visit
 	s.out.categories()[category].add(a, isNewObject, isNewSubject, s.Examples, s.random)
@@ -414,6 +424,7 @@ func (s *search) count(current *atom, a Access) {
 		s.found++
 		s.changed[a.Object] = true
 	}
+
 	current.isCounted[category] = true
 	s.lastVisit[category] = s.visit
 }

@@ -23,10 +23,12 @@ func (r *Result) String() string {
 	if cut := r.names(func(p *Permission) bool { return !p.IsComplete }); cut != "" {
 		fmt.Fprintf(&out, "inconclusive: the comparison of %s was cut short, so anyone may gain or lose access\n", cut)
 	}
+
 	for _, p := range r.Permissions {
 		if len(p.Gained.Sample)+len(p.Lost.Sample)+len(p.Uncertain.Sample) == 0 {
 			continue
 		}
+
 		var counts []string
 		for i, a := range p.categories() {
 			if a.Count > 0 {
@@ -36,11 +38,13 @@ func (r *Result) String() string {
 		if !p.IsComplete {
 			counts = []string{"incomplete, for example"}
 		}
+
 		fmt.Fprintf(&out, "%s: %s\n", p.Member, strings.Join(counts, ", "))
 		for i, a := range p.categories() {
 			a.write(&out, "+-?"[i])
 		}
 	}
+
 	if unchanged := r.names((*Permission).IsUnchanged); unchanged != "" {
 		fmt.Fprintf(&out, "no change for the stored tuples: %s\n", unchanged)
 	}
@@ -129,6 +133,7 @@ func (r *Result) Summary() string {
 	if !r.IsComplete() {
 		return r.warning()
 	}
+
 	// A clause is the text before and after the names of the permissions.
 	type clause struct {
 		before, after      string
@@ -141,11 +146,13 @@ func (r *Result) Summary() string {
 			if a.Count == 0 {
 				continue
 			}
+
 			verb, preposition := [...]string{" would gain ", " would lose ", " may gain or lose "}[i], " on "
 			isVerb := i != categoryUncertain && !p.IsRelation && IsVerb(p.Name)
 			if isVerb {
 				verb, preposition = [...]string{" could ", " could no longer "}[i], " "
 			}
+
 			c := clause{a.subjectsText() + verb, preposition + a.objectsText(), isVerb, p.IsRelation}
 			if names[c] == nil {
 				clauses = append(clauses, c)
@@ -153,6 +160,7 @@ func (r *Result) Summary() string {
 			names[c] = append(names[c], p.Name)
 		}
 	}
+
 	var out strings.Builder
 	for i, c := range clauses {
 		switch {
@@ -165,6 +173,7 @@ func (r *Result) Summary() string {
 		default:
 			out.WriteString("; " + c.before)
 		}
+
 		if c.isVerb {
 			out.WriteString(JoinNames(names[c]) + c.after)
 		} else {

@@ -159,24 +159,28 @@ func TestOracle_ListsWithinLimits(t *testing.T) {
 		w.Graph.SetSearchMode(graph.SearchAlways) // so that repeated queries have equal costs
 		rev := w.Write(20 + w.Rand.IntN(40))
 		v := oracletest.ViewOf(t, w.Store, rev)
+
 		for range 20 {
 			q := random.Query(w.Rand, w.Schema)
 			d := pick(w.Rand, w.Schema.Definitions)
 			if len(d.Relations) == 0 {
 				continue
 			}
+
 			q.Object, q.Permission = pick(w.Rand, random.Objects(d.Name)), pick(w.Rand, d.Relations).Name
 			isObjects := w.Rand.IntN(2) == 0
 			list := objectsOf
 			if !isObjects {
 				list, q.Subjects = subjectsOf, []tuple.Subject{w.kind()}
 			}
+
 			free, _ := list(q).all(w.Graph, v)
 			q.Limits.Depth = 1 + w.Rand.IntN(3)
 			bounded, err := list(q).all(w.Graph, v)
 			if err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
+
 			c := testCase{w.Schema, w.Tuples[rev], q}
 			for _, o := range c.names(map[bool]string{true: q.Object.Type, false: q.Subjects[0].Type}[isObjects]) {
 				one := q
@@ -185,6 +189,7 @@ func TestOracle_ListsWithinLimits(t *testing.T) {
 				} else {
 					one.Subjects = []tuple.Subject{{Type: o.Type, ID: o.ID, Relation: q.Subjects[0].Relation}}
 				}
+
 				want := oracletest.NewResult(w.Graph.Check(context.Background(), v, &one))
 				all, part := orWildcard(free, o.ID), orWildcard(bounded, o.ID)
 				switch {
@@ -199,6 +204,7 @@ func TestOracle_ListsWithinLimits(t *testing.T) {
 			}
 		}
 	})
+
 	t.Logf("%d failed, %d differ from Check", failed, slack)
 	maxSlack := failed / 20
 	if first, _ := harness.Simulation(t); first != 1 {

@@ -182,6 +182,7 @@ func (q *queryView) arrow(t Table, a Atom, e *schema.Arrow) Bounds {
 			value = q.arrow(t, target, rest)
 		}
 		some = union(some, intersect(exactly(f.value), value))
+
 		// An .all() without tuples is denied. Switch to the identity of intersection only once there is a
 		// tuple.
 		if i == 0 {
@@ -189,6 +190,7 @@ func (q *queryView) arrow(t Table, a Atom, e *schema.Arrow) Bounds {
 		}
 		all = intersect(all, intersect(exactly(f.value), q.table[target]))
 	}
+
 	if e.All {
 		return all
 	}

@@ -60,22 +60,26 @@ func newQueryView(w *World, q *graph.Query) *queryView {
 		subjects:  map[tuple.Subject]bool{},
 		types:     map[string]bool{},
 	}
+
 	for _, d := range w.Schema.Definitions {
 		s.relations[d.Name] = map[string]*schema.Relation{}
 		for _, r := range d.Relations {
 			s.relations[d.Name][r.Name] = r
 		}
 	}
+
 	tuples := w.visibleTuples(q)
 	for o := range referencedObjects(q, tuples) {
 		for name := range s.relations[o.Type] {
 			s.atoms = append(s.atoms, Atom{o, name})
 		}
 	}
+
 	for _, sub := range q.Subjects {
 		s.subjects[sub] = true
 		s.types[sub.Type] = s.types[sub.Type] || sub.Relation == ""
 	}
+
 	for _, t := range tuples {
 		r := s.relations[t.Object.Type][t.Relation]
 		if r == nil || !allows(r, t) {
@@ -85,6 +89,7 @@ func newQueryView(w *World, q *graph.Query) *queryView {
 		if w.Schema.IsOpenFGA() && !w.hasValidContext(t) {
 			continue
 		}
+
 		a := Atom{t.Object, t.Relation}
 		s.facts[a] = append(s.facts[a], fact{t.Subject, w.caveatValue(q, t)})
 	}
@@ -145,6 +150,7 @@ func (w *World) caveatValue(q *graph.Query, t tuple.Tuple) Value {
 	if t.Caveat == "" {
 		return Allowed
 	}
+
 	args := map[string]any{}
 	maps.Copy(args, q.Context)
 	if !w.hasValidContext(t) {
@@ -152,6 +158,7 @@ func (w *World) caveatValue(q *graph.Query, t tuple.Tuple) Value {
 	}
 	stored, _ := tuple.DecodeContext([]byte(t.Context))
 	maps.Copy(args, stored)
+
 	holds, missing, err := w.Caveats[t.Caveat].Eval(args)
 	switch {
 	case err != nil:

@@ -63,6 +63,7 @@ func (q *queryView) leadsToSubject(typ string, r *schema.Relation, e schema.Expr
 	case *schema.Nil:
 		return false
 	}
+
 	return slices.ContainsFunc(r.Types, func(t schema.TypeRestriction) bool { return q.admitted[kind{t.Type, t.Relation}] })
 }
 

@@ -241,11 +241,13 @@ func (s SingleRelations) absorb(p, condition Predicate) (_ Predicate, ok bool) {
 	if len(tests) == 0 {
 		return Predicate{}, false
 	}
+
 	relation := RelationOf(tests[0].Column)
 	isOther := func(leaf Predicate) bool { return RelationOf(leaf.Column) != relation }
 	if !slices.Contains(s, relation) || slices.ContainsFunc(tests, isOther) || !p.requires(relation) {
 		return Predicate{}, false
 	}
+
 	return p.mapLeaves(func(leaf Predicate) Predicate {
 		if leaf.Op != In || isOther(leaf) {
 			return leaf

@@ -48,6 +48,7 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 	if subject.Relation == tuple.NonUserset {
 		subject.Relation = ""
 	}
+
 	subjects, objects := map[tuple.Subject]bool{}, map[tuple.Object]bool{}
 	hasWildcard := false
 	maxObjects := s.graph.Thresholds().MaxCountedObjects
@@ -55,6 +56,7 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 	if !s.end.IsZero() {
 		timeLimit = max(time.Until(s.end), 1)
 	}
+
 	result, err := impact.Compare(s.ctx, s.view, &impact.Query{
 		Old:       s.graph,
 		New:       s.graph,
@@ -82,16 +84,19 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 				// This access is one of the remedy's own tuples.
 				return false
 			}
+
 			subjects[a.Subject], objects[a.Object] = true, true
 			hasWildcard = hasWildcard || (!isSubject && a.Subject.IsWildcard())
 			return true
 		},
 	})
 	s.charge(result.Reads, err)
+
 	e.subjects, e.objects, e.reach = describe(subjects, "subjects"), describe(objects, "objects"), len(result.Permissions)
 	delete(subjects, subject)
 	delete(objects, q.Object)
 	e.OtherSubjects, e.OtherObjects = len(subjects), len(objects)
+
 	if !result.IsComplete() && e.OtherObjects > maxObjects {
 		e.exceedsCount = true
 		e.objects = "more than " + numfmt.Thousands(maxObjects) + " objects"
@@ -104,6 +109,7 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 	if hasWildcard {
 		e.OtherSubjects, e.subjects = impact.Everybody, "everybody"
 	}
+
 	e.Impact.Permissions = slices.DeleteFunc(result.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })
 	return e
 }

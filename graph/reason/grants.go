@@ -55,16 +55,19 @@ func (r *Reason) FindAllAccess(ctx context.Context, g *graph.Graph, v store.View
 	if r.Err != "" || r.Decision == graph.Denied {
 		return nil
 	}
+
 	r.HasMore = true
 	grants, err := FindGrants(ctx, g, v, q, MaxGrants)
 	if err != nil || len(grants.Access) == 0 {
 		return unlessQueryError(err)
 	}
 	r.Access, r.HasMore = grants.Access, grants.HasMore
+
 	needsNoTuple := func(a Access) bool { return a.length() == 0 }
 	if r.HasMore || slices.ContainsFunc(r.Access, needsNoTuple) {
 		return nil
 	}
+
 	// Verify that deleting all listed paths would revoke access. It might not, because a deleted tuple may
 	// also have been blocking another path through an exclusion.
 	a, err := g.Check(ctx, v, withoutPaths(q, r.Access))

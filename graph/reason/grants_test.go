@@ -71,10 +71,12 @@ func TestGrants_AgreeWithTheOracle(t *testing.T) {
 			if a.Result.Value != oracle.Allowed && a.Result.Value != oracle.Conditional {
 				continue
 			}
+
 			r, tuples := w.Reason(a), tuplesOf(w, a)
 			fail := func(format string, args ...any) {
 				t.Fatalf("seed %d: %s\n%s\n%s", seed, fmt.Sprintf(format, args...), r, oracletest.Scenario("?", w.Schema, w.Tuples[a.Rev], a.Query))
 			}
+
 			view := oracletest.ViewOf(t, w.Store, a.Rev)
 			if err := r.FindAllAccess(t.Context(), w.Graph, view, &a.Query); err != nil {
 				fail("%v", err)
@@ -82,6 +84,7 @@ func TestGrants_AgreeWithTheOracle(t *testing.T) {
 			if len(r.Access) == 0 || r.Access[0].IsConditional != (a.Result.Value == oracle.Conditional) {
 				fail("got no first way that accounts for the answer %v", a.Result)
 			}
+
 			for i, way := range r.Access {
 				if way.Truncated || (way.IsConditional && r.HasMore && len(r.Access) == 1) {
 					continue // The only path of a conditional decision may begin at a failure.
@@ -94,6 +97,7 @@ func TestGrants_AgreeWithTheOracle(t *testing.T) {
 					fail("got %v with only the tuples of way %d, want access", got, i)
 				}
 			}
+
 			several += min(len(r.Access)-1, 1)
 			if r.HasMore {
 				incomplete++
@@ -104,6 +108,7 @@ func TestGrants_AgreeWithTheOracle(t *testing.T) {
 				}
 				continue
 			}
+
 			complete++
 			needsNoTuple := slices.ContainsFunc(r.Access, func(way reason.Access) bool { return len(pathTuples(way)) == 0 })
 			if got := solve(w, a.Query, without(tuples, pathTuples(r.Access...))); got != oracle.Denied && !needsNoTuple {
@@ -114,6 +119,7 @@ func TestGrants_AgreeWithTheOracle(t *testing.T) {
 			}
 		}
 	})
+
 	t.Logf("%d complete answers, %d incomplete ones, %d with several ways", complete, incomplete, several)
 	if several < oracletest.MinCases(100) || incomplete > complete/5 {
 		t.Errorf("want at least %d answers with several ways, and few incomplete ones", oracletest.MinCases(100))

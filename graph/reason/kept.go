@@ -40,6 +40,7 @@ func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Query) 
 	changes := q.Overrides
 	q.Overrides = nil
 	s := &search{ctx: ctx, graph: g, view: v, query: &q, budget: g.Thresholds().MaxFindReads}
+
 	examined := 0
 	for _, deleted := range changes {
 		if deleted.Effect != graph.EffectHide || deleted.Subject.IsWildcard() {
@@ -52,12 +53,14 @@ func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Query) 
 			if slices.ContainsFunc(kept, k.isSameAccess) {
 				continue
 			}
+
 			examined++
 			q.Object, q.Permission, q.Subjects = k.Object, k.Permission, []tuple.Subject{k.Subject}
 			k.Grants = s.grants(changes)
 			if len(k.Access) == 0 {
 				continue
 			}
+
 			// Report the access only if the deleted tuple was one of the ways to it. If there are too many
 			// ways to list, assume that it was.
 			before := s.grants(nil)
@@ -106,6 +109,7 @@ func (s *search) referringObjects(start tuple.Object) []tuple.Object {
 		}
 		return nil
 	}
+
 	for i := 0; i < len(objects) && canContinue(); i++ {
 		err := s.view.Scan(tuple.Filter{SubjectType: objects[i].Type, SubjectID: objects[i].ID}, nil, pause, func(t tuple.Tuple) bool {
 			s.charge(1, nil)

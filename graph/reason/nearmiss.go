@@ -164,6 +164,7 @@ func (f *finder) find(s *graph.Step, object tuple.Object, above []*graph.Step) {
 	if s.Relation != "" {
 		object = s.Object
 	}
+
 	switch s.Kind {
 	case graph.StepTuple:
 		if s.Expired || (s.Caveat != nil && s.Caveat.Outcome == graph.OutcomeDenied) {
@@ -189,6 +190,7 @@ func (f *finder) find(s *graph.Step, object tuple.Object, above []*graph.Step) {
 		f.findPartial(s, object, above)
 		return
 	}
+
 	for _, c := range s.Children {
 		f.findInChild(c, object, above)
 	}
@@ -220,6 +222,7 @@ func (f *finder) findPartial(s *graph.Step, object tuple.Object, above []*graph.
 		default:
 			gaps[i] = f.gapOf(c, object)
 		}
+
 		// If no missing tuple is known, for example because the explanation was truncated, report the operand
 		// itself as missing.
 		if len(gaps[i].tuples) == 0 && c.Outcome <= graph.OutcomeDenied && c.Kind == graph.StepSkipped && c.Relation != "" {
@@ -227,6 +230,8 @@ func (f *finder) findPartial(s *graph.Step, object tuple.Object, above []*graph.
 		}
 		a.Missing = appendMissing(a.Missing, gaps[i].tuples)
 	}
+
+	// A near miss inside one operand also needs what the other operands are missing.
 	firstExcluded, firstPartial := len(f.excluded), len(f.partial)
 	for i, c := range s.Children {
 		first := len(f.partial)
@@ -237,6 +242,7 @@ func (f *finder) findPartial(s *graph.Step, object tuple.Object, above []*graph.
 			}
 		}
 	}
+
 	if !isNear(a, gaps, len(above)) {
 		// Drop the near misses below s that consist only of wildcards. They are the same for everybody, so
 		// they say nothing about this subject.
@@ -248,6 +254,7 @@ func (f *finder) findPartial(s *graph.Step, object tuple.Object, above []*graph.
 		}
 		return
 	}
+
 	if len(a.Missing) > 0 && !slices.ContainsFunc(f.partial[firstPartial:], Access.isPersonal) {
 		f.partial = append(f.partial, a)
 	}
@@ -289,6 +296,7 @@ func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, 
 		if !unixnano.HasPassed(t.ExpireTime, q.Now) || t.Subject != q.Subjects[0] || g.CheckTuple(t) != nil {
 			continue
 		}
+
 		a, err := g.Check(ctx, v, withOverrides(q, []graph.Override{graph.Assume(t.Key())}))
 		if err != nil && !IsQueryError(err) {
 			return err
@@ -310,6 +318,7 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 			return err
 		}
 	}
+
 	var tuples []graph.Override
 	assumed := map[tuple.Key]*graph.Step{}
 	last := f
@@ -325,6 +334,7 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 		if len(tuples) == before {
 			return nil
 		}
+
 		e, err := g.Explain(ctx, v, withOverrides(q, tuples))
 		switch {
 		case err != nil && IsQueryError(err):
@@ -336,10 +346,12 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 			f.excluded = append(f.excluded, accessOf(g, e, assumed))
 			return nil
 		}
+
 		last = findMisses(g, e, assumed)
 		f.excluded, f.partial = last.excluded, last.partial
 		f.isPartial = f.isPartial || last.isPartial
 	}
+
 	// We ran out of rounds. If ignored tuples remain, another round might have found a near miss.
 	f.isPartial = f.isPartial || slices.ContainsFunc(last.ignored, func(s *graph.Step) bool { return !s.Contextual })
 	return nil

@@ -75,6 +75,7 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Query) 
 	if e.Root == nil {
 		return r, err
 	}
+
 	r.Unknown = FindUnknown(ctx, v, q)
 	r.isRelation = !g.Schema().Definition(q.Object.Type).Relation(q.Permission).IsPermission()
 	if err != nil || e.Decision != graph.Denied {
@@ -125,6 +126,7 @@ func (r *Reason) LimitContexts() {
 		if s.Caveat != nil {
 			contexts = append(contexts, &s.Caveat.Context)
 		}
+
 		for _, context := range contexts {
 			size += len(*context)
 		}
@@ -133,10 +135,12 @@ func (r *Reason) LimitContexts() {
 				*context = tuple.OmittedContext
 			}
 		}
+
 		for _, child := range below {
 			limit(child, child.Children)
 		}
 	}
+
 	for _, s := range r.steps() {
 		limit(s, nil)
 	}

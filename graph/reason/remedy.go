@@ -41,6 +41,7 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	if r.Err != "" {
 		return nil
 	}
+
 	s := &search{ctx: ctx, graph: g, view: v, query: q, budget: g.Thresholds().MaxFindReads, tried: map[string]bool{}}
 	s.distances = map[tuple.Object]int{q.Object: 0}
 	var own []graph.Override
@@ -51,20 +52,24 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	if len(own) > 0 && !containsAny(own, found) {
 		found = slices.Insert(found, 0, own)
 	}
+
 	r.Truncated = s.budget <= 0 || len(found) > min(maxRemedies, g.Thresholds().MaxFound)
 	slices.SortStableFunc(found, func(a, b []graph.Override) int { return cmp.Compare(s.breadth(a), s.breadth(b)) })
 	found = found[:min(len(found), g.Thresholds().MaxFound)]
+
 	// Stop computing effects when a fifth of the remaining time is left. Remedies with incomplete effects are
 	// better than a timeout.
 	if end, ok := ctx.Deadline(); ok {
 		s.end = end.Add(-max(time.Until(end), 0) / 5)
 	}
+
 	// Let each remedy use at least a third of the remaining budget. This rarely starves later remedies: most
 	// need far less, and the expensive ones are sorted last.
 	s.budget = g.Thresholds().MaxEffectReads
 	for i := 0; i < len(found) && s.err == nil; i++ {
 		s.withShare(min(len(found)-i, 3), func() { r.Remedies = append(r.Remedies, Remedy{found[i], s.effects(found[i])}) })
 	}
+
 	s.sortByHarm(r.Remedies, r.Decision == graph.Allowed)
 	r.Remedies = r.Remedies[:min(len(r.Remedies), maxRemedies)]
 	if s.err != nil {
@@ -89,12 +94,14 @@ func (s *search) sortByHarm(remedies []Remedy, removesAccess bool) {
 	harm := func(m Remedy) []int {
 		subjects, objects, size := m.OtherSubjects, m.OtherObjects, m.size()
 		isOwn := s.allNameSubject(m.Changes...)
+
 		// If the comparison is incomplete, assume that many subjects are affected. The exception is a change
 		// to the subject's own tuples, which rarely affects anybody else, unless the comparison has already
 		// found somebody.
 		if !m.Impact.IsComplete() && (subjects > 0 || !isOwn) {
 			subjects = math.MaxInt
 		}
+
 		reach := 0
 		if !m.Impact.IsComplete() || objects >= wide {
 			objects, size = wide, 0
@@ -102,6 +109,7 @@ func (s *search) sortByHarm(remedies []Remedy, removesAccess bool) {
 				reach = m.reach
 			}
 		}
+
 		changesGroup, distance := 0, s.distance(m.Changes)
 		if removesAccess && !isOwn {
 			// Ignore the distance, so that these remedies keep their order along the path. That order is
@@ -110,6 +118,7 @@ func (s *search) sortByHarm(remedies []Remedy, removesAccess bool) {
 		}
 		return []int{subjects, changesGroup, objects, size, distance, reach, len(m.Changes)}
 	}
+
 	slices.SortStableFunc(remedies, func(a, b Remedy) int { return slices.Compare(harm(a), harm(b)) })
 }
 
@@ -160,6 +169,7 @@ func (s *search) findOwn() (changes []graph.Override) {
 		if grants.Decision == graph.Denied {
 			break
 		}
+
 		before := len(changes)
 		for _, a := range grants.Access {
 			for _, p := range a.Paths {
@@ -172,6 +182,7 @@ func (s *search) findOwn() (changes []graph.Override) {
 			return nil
 		}
 	}
+
 	// Drop unnecessary deletions, since breaking one operand of an intersection is enough. Try to drop the
 	// broadest deletions first.
 	slices.SortStableFunc(changes, func(a, b graph.Override) int {
@@ -273,6 +284,7 @@ func (s *search) find(r *Reason) (found [][]graph.Override) {
 	if r.Decision == graph.Allowed {
 		wanted = graph.Denied
 	}
+
 	// The candidate sets of the current size that do not yet reverse the decision.
 	sets := [][]graph.Override{nil}
 	hasAny, hasPersonal := false, false
@@ -283,11 +295,13 @@ func (s *search) find(r *Reason) (found [][]graph.Override) {
 			if onlyPersonal && !s.allNameSubject(set...) {
 				continue
 			}
+
 			for _, t := range s.candidates(r, set) {
 				changes := append(slices.Clip(set), t)
 				if s.budget <= 0 || (onlyPersonal && !s.allNameSubject(t)) || containsAny(changes, found) || !s.isNew(changes) {
 					continue
 				}
+
 				a, err := s.graph.Check(s.ctx, s.view, s.changed(changes))
 				switch {
 				case !s.charge(a.Reads, err):
@@ -352,6 +366,7 @@ func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 			return nil
 		}
 	}
+
 	s.measure(e.Root)
 	c := candidates{search: s, finder: &finder{root: e.Root}}
 	if r.Decision != graph.Allowed {
@@ -359,6 +374,7 @@ func (s *search) candidates(r *Reason, set []graph.Override) []graph.Override {
 		c.toAllow(e.Root)
 		return c.tuples
 	}
+
 	if e.Root.Grant != nil {
 		c.hide(e.Root.Grant.Paths)
 	}
@@ -416,6 +432,7 @@ func (c *candidates) toAllow(root *graph.Step) {
 		if s.Outcome == graph.OutcomeAllowed {
 			continue
 		}
+
 		steps := s.Children
 		switch s.Kind {
 		case graph.StepRelation:

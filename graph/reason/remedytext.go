@@ -27,16 +27,19 @@ func (t *text) remedies(r *Reason) {
 		}
 		return
 	}
+
 	if r.Decision == graph.Allowed {
 		t.add("to deny it")
 	} else {
 		t.add("to allow it")
 	}
+
 	shown := r.Remedies[:min(len(r.Remedies), maxShown)]
 	changesWidth, effectsWidth := 0, 0
 	for i := range shown {
 		changesWidth, effectsWidth = max(changesWidth, len(shown[i].brief())), max(effectsWidth, len(shown[i].Text()))
 	}
+
 	for i := range shown {
 		if line := fmt.Sprintf("  %-*s    ", changesWidth, shown[i].brief()); len(line)+effectsWidth <= lineWidth {
 			t.add("%s%s", line, shown[i].Text())
@@ -77,6 +80,7 @@ func (e *Effects) Text() string {
 	if len(text) <= width && !e.exceedsCount {
 		return text
 	}
+
 	var names []string
 	var gains, losses bool
 	for _, p := range e.Impact.Permissions {
@@ -86,12 +90,14 @@ func (e *Effects) Text() string {
 		gains = gains || len(p.Gained.Sample)+len(p.Uncertain.Sample) > 0
 		losses = losses || len(p.Lost.Sample)+len(p.Uncertain.Sample) > 0
 	}
+
 	verb := "gain or lose"
 	if !losses {
 		verb = "gain"
 	} else if !gains {
 		verb = "lose"
 	}
+
 	before, after := e.subjects+" would "+verb+" ", " on "+e.objects
 	// If the comparison stopped early, a permission without examples may still be affected.
 	isUnknown := func(p impact.Permission) bool { return !slices.Contains(names, p.Name) }
@@ -101,6 +107,8 @@ func (e *Effects) Text() string {
 	case !e.exceedsCount && !e.Impact.IsComplete():
 		before, after = "warning: not all effects are known; someone would "+verb+" ", ""
 	}
+
+	// List as many names as fit into the line.
 	for shown := len(names); shown > 0; shown-- {
 		listed := slices.Clone(names[:shown])
 		if more := len(names) - shown; more > 0 {

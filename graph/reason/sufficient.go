@@ -21,6 +21,7 @@ func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Query)
 	if size > graph.MaxShownContexts {
 		return nil, false, nil
 	}
+
 	if q.Scheduler != nil {
 		// Compiling the schema is slow and cannot yield, so wait for a CPU slot first.
 		if err := q.Scheduler.Acquire(ctx); err != nil {
@@ -35,6 +36,7 @@ func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Query)
 	if err != nil {
 		return nil, false, err
 	}
+
 	isolated := *q
 	isolated.Contextual, isolated.Overrides = nil, graph.Writes(tuples...)
 	a, err := alone.Check(ctx, v, &isolated)

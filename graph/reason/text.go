@@ -26,6 +26,7 @@ const maxUnknown = 2
 func (r *Reason) String() string {
 	var out text
 	out.add("%s", r.headline())
+
 	label := "granted by"
 	switch {
 	case r.Err != "":
@@ -33,6 +34,7 @@ func (r *Reason) String() string {
 	case r.Decision == graph.Denied:
 		label = "reached by"
 	}
+
 	isReached := slices.ContainsFunc(r.Access, func(a Access) bool { return len(a.Paths) > 0 || a.Truncated })
 	switch {
 	case r.Err != "" || r.Decision != graph.Denied || isReached:
@@ -44,6 +46,7 @@ func (r *Reason) String() string {
 	default:
 		out.add("  no path leads from %s to %s#%s", r.subjects(), r.Object, r.Permission)
 	}
+
 	for i := range r.Access {
 		if i > 0 && r.Decision != graph.Denied {
 			label = "also by"
@@ -57,6 +60,7 @@ func (r *Reason) String() string {
 	if r.HasMore {
 		out.labeled("note", "there may be more paths")
 	}
+
 	out.details(r)
 	for _, u := range r.Unknown[:min(len(r.Unknown), maxUnknown)] {
 		out.labeled("note", u.String())
@@ -153,6 +157,7 @@ func (t *text) details(r *Reason) {
 			steps = append(steps, s)
 		}
 	}
+
 	for _, s := range steps {
 		key := s.Tuple.Key().String()
 		switch {
@@ -165,6 +170,7 @@ func (t *text) details(r *Reason) {
 			t.labeled("caveat", key+": "+resultOf(s.Caveat))
 		}
 	}
+
 	t.written(r, steps)
 }
 

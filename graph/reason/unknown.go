@@ -32,18 +32,21 @@ func FindUnknown(ctx context.Context, v store.View, q *graph.Query) []Unknown {
 	for _, s := range q.Subjects {
 		objects = append(objects, s.Object())
 	}
+
 	var out []Unknown
 	for _, o := range append(objects, q.Object) {
 		isListed := slices.ContainsFunc(out, func(u Unknown) bool { return u.Object == o })
 		if o.ID == "" || isListed || appears(ctx, v, q, o) {
 			continue
 		}
+
 		u := Unknown{Object: o}
 		if lower := strings.ToLower(o.ID); appears(ctx, v, q, tuple.Object{Type: o.Type, ID: lower}) {
 			u.Similar = lower
 		}
 		out = append(out, u)
 	}
+
 	if ctx.Err() != nil {
 		return nil
 	}

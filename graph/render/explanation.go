@@ -68,6 +68,7 @@ func writeStep(s *graph.Step, out textWriter, indent, role string, isSubtracted 
 	case isSubtracted && s.Outcome == graph.OutcomeDenied:
 		word = "no match"
 	}
+
 	title, below := stepTitle(s), indent+"  "
 	note := s.Note
 	if isLeaf(s) && note != "" {
@@ -78,6 +79,7 @@ func writeStep(s *graph.Step, out textWriter, indent, role string, isSubtracted 
 	for _, line := range details(s, note) {
 		out.line(strings.Repeat(" ", column), below, line)
 	}
+
 	steps := s.Children
 	if len(steps) == 1 && isInlineStep(s, steps[0]) {
 		s, steps = steps[0], steps[0].Children
@@ -85,6 +87,7 @@ func writeStep(s *graph.Step, out textWriter, indent, role string, isSubtracted 
 			out.line(strings.Repeat(" ", column), below, s.Note)
 		}
 	}
+
 	for i, c := range steps {
 		role, isMinus := "", s.Kind == graph.StepExclusion && i == 1
 		if isMinus {
@@ -154,6 +157,7 @@ func caveatLines(s *graph.Step) []string {
 	if c.Context == tuple.OmittedContext {
 		return out
 	}
+
 	var args map[string]json.RawMessage
 	_ = json.Unmarshal([]byte(c.Context), &args) // A context that is not a JSON object has no values to show.
 	stored, _ := tuple.DecodeContext([]byte(s.Tuple.Context))

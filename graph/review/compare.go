@@ -45,6 +45,7 @@ func Compare(earlier, later *File) ([]Change, error) {
 	if before, after := earlier.scope(), later.scope(); before != after {
 		return nil, fmt.Errorf("the file reviews %s, but the new review is of %s", before, after)
 	}
+
 	oldRows, newRows := earlier.index(), later.index()
 	var changes []Change
 	add := func(key rowKey) {
@@ -54,6 +55,7 @@ func Compare(earlier, later *File) ([]Change, error) {
 			changes = append(changes, c)
 		}
 	}
+
 	for _, r := range later.Records {
 		add(r.key())
 	}
@@ -62,6 +64,7 @@ func Compare(earlier, later *File) ([]Change, error) {
 			add(r.key())
 		}
 	}
+
 	order := []ChangeKind{Gained, Unknown, Lost, Changed}
 	slices.SortStableFunc(changes, func(a, b Change) int { return cmp.Compare(slices.Index(order, a.Kind), slices.Index(order, b.Kind)) })
 	return changes, nil

@@ -102,6 +102,7 @@ func (r *Review) WriteCSV(w io.Writer, h Header, writes []Write) error {
 	if r.Incomplete != "" {
 		h.Status = "incomplete: " + r.Incomplete
 	}
+
 	var lines [][]string
 	var columns []string
 	for _, f := range h.fields() {
@@ -114,6 +115,7 @@ func (r *Review) WriteCSV(w io.Writer, h Header, writes []Write) error {
 	if err := out.WriteAll(append(lines, columns)); err != nil {
 		return err
 	}
+
 	// texts caches the text of each tuple, because many rows share the same tuples.
 	texts := make([]string, len(r.Tuples))
 	textOf := func(i uint32) string {
@@ -122,6 +124,7 @@ func (r *Review) WriteCSV(w io.Writer, h Header, writes []Write) error {
 		}
 		return texts[i]
 	}
+
 	for i := range r.Rows {
 		record := r.Rows[i].record(textOf, writes)
 		for j, f := range record.fields() {
@@ -131,6 +134,7 @@ func (r *Review) WriteCSV(w io.Writer, h Header, writes []Write) error {
 			return err
 		}
 	}
+
 	out.Flush()
 	return out.Error()
 }
@@ -164,12 +168,14 @@ func (r *Row) record(textOf func(uint32) string, writes []Write) Record {
 	if expires := r.Expires(); expires != 0 {
 		out.Expires = unixnano.Format(expires)
 	}
+
 	var via, paths, granting, authors, times, reasons []string
 	for _, p := range r.Paths {
 		var texts []string
 		for _, i := range p.Tuples {
 			texts = append(texts, textOf(i))
 		}
+
 		var first, written string
 		var write Write
 		if len(texts) > 0 {
@@ -178,12 +184,14 @@ func (r *Row) record(textOf func(uint32) string, writes []Write) Record {
 		if write.Time != 0 {
 			written = unixnano.Format(write.Time - write.Time%1e9)
 		}
+
 		via, paths, granting = append(via, p.Via), append(paths, strings.Join(texts, " > ")), append(granting, first)
 		authors, times, reasons = append(authors, write.Author), append(times, written), append(reasons, write.Reason)
 	}
 	if r.HasMorePaths {
 		via, paths = append(via, MorePaths), append(paths, MorePaths)
 	}
+
 	out.Via, out.Paths, out.GrantingTuple = strings.Join(via, PathSeparator), strings.Join(paths, PathSeparator), strings.Join(granting, PathSeparator)
 	out.Author, out.Time, out.Reason = joinParts(authors), joinParts(times), joinParts(reasons)
 	return out
@@ -257,6 +265,7 @@ func ParseCSV(data []byte) (*File, error) {
 	lines = slices.DeleteFunc(lines, func(cells []string) bool {
 		return !slices.ContainsFunc(cells, func(cell string) bool { return cell != "" })
 	})
+
 	f := &File{}
 	for _, want := range f.fields() {
 		if len(lines) < 2 || len(lines[0]) < 2 || lines[0][0] != want.name {
@@ -265,10 +274,12 @@ func ParseCSV(data []byte) (*File, error) {
 		*want.value = unescape(lines[0][1])
 		lines = lines[1:]
 	}
+
 	f.Records = make([]Record, len(lines)-1)
 	if n := strconv.Itoa(len(f.Records)); n != f.Rows {
 		return nil, fmt.Errorf("the file has %s rows, but its review had %s", n, f.Rows)
 	}
+
 	seen := map[rowKey]bool{}
 	for i, cells := range lines[1:] {
 		r := &f.Records[i]

@@ -35,8 +35,10 @@ func FindOrphans(ctx context.Context, g *graph.Graph, v store.View, q *Query, le
 	if err := g.PrepareDependencies(func() error { return s.pause(ctx) }); err != nil {
 		return nil, false, err
 	}
+
 	limited, cancel := context.WithTimeout(ctx, q.Time)
 	defer cancel()
+
 	// The comparison finds every lost access, even for subjects that the overrides do not name.
 	var stopErr error
 	seen := map[Orphan]bool{}
@@ -48,6 +50,7 @@ func FindOrphans(ctx context.Context, g *graph.Graph, v store.View, q *Query, le
 		}
 		return false
 	}
+
 	result, err := impact.Compare(limited, v, &impact.Query{
 		Old:       g,
 		New:       g,
@@ -64,6 +67,7 @@ func FindOrphans(ctx context.Context, g *graph.Graph, v store.View, q *Query, le
 		return nil, false, err
 	}
 	isComplete = err == nil && result.IsComplete()
+
 	err = sortWithPauses(ctx, s.builder, s.orphans, func(x, y Orphan) int {
 		return cmp.Or(strings.Compare(x.Object.Type, y.Object.Type), strings.Compare(x.Object.ID, y.Object.ID), strings.Compare(x.Permission, y.Permission))
 	})
@@ -97,6 +101,7 @@ func (s *orphanSearch) examine(ctx context.Context, o Orphan) error {
 	if err := s.grow(rowBytes + len(o.Object.ID)); err != nil {
 		return err
 	}
+
 	if s.lastHolder.ID != "" {
 		// If the check fails, fall back to listing the subjects.
 		result, err := s.graph.Check(ctx, s.view, s.checkOf(s.lastHolder, o.Permission, o.Object))
@@ -104,11 +109,13 @@ func (s *orphanSearch) examine(ctx context.Context, o Orphan) error {
 			return nil
 		}
 	}
+
 	object := tuple.Subject{Type: o.Object.Type, ID: o.Object.ID}
 	err := s.listSubjects(ctx, Permission{o.Object.Type, o.Permission}, object, s.stopAtHolder)
 	if errors.Is(err, errHolder) {
 		return nil
 	}
+
 	for _, p := range s.Permissions {
 		if err == nil && slices.Contains(s.graph.SubjectTypes(p.Type, p.Name), object.Type) {
 			err = s.listObjects(ctx, p, object, s.stopAtHolder)
@@ -118,6 +125,7 @@ func (s *orphanSearch) examine(ctx context.Context, o Orphan) error {
 	if err != nil && !o.HasAccess {
 		return err
 	}
+
 	o.IsOnlySubtracted = s.graph.Dependencies().IsOnlySubtracted(o.Object.Type, o.Permission)
 	s.orphans = append(s.orphans, o)
 	return nil

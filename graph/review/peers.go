@@ -23,12 +23,15 @@ func (b *builder) findPeers(ctx context.Context, object tuple.Object, maxReads i
 		tuple tuple.Tuple
 	}
 	classes, steps := map[tuple.Subject]int{}, map[step]int{}
+
 	// Collect the objects that paths may pass through. They cannot be peers, and are removed from the classes
 	// at the end.
 	unique := []tuple.Object{object}
 	queue, isQueued := []tuple.Object{object}, map[tuple.Object]bool{object: true}
+
 	// On return, stop counting the memory used by this search.
 	defer func(bytes int) { b.bytes = bytes }(b.bytes)
+
 	reads := 0
 	// countRead counts one read. It returns errTooManyReads at the limit. Any other error aborts the review.
 	countRead := func() error {
@@ -41,6 +44,7 @@ func (b *builder) findPeers(ctx context.Context, object tuple.Object, maxReads i
 		}
 		return nil
 	}
+
 	for i := 0; i < len(queue) && err == nil; i++ {
 		scanErr := b.view.Scan(tuple.Filter{Type: queue[i].Type, ID: queue[i].ID}, nil, countRead, func(t tuple.Tuple) bool {
 			subject := t.Subject
@@ -48,6 +52,7 @@ func (b *builder) findPeers(ctx context.Context, object tuple.Object, maxReads i
 				isQueued[subject.Object()] = true
 				queue = append(queue, subject.Object())
 			}
+
 			if unique[len(unique)-1] != t.Object {
 				unique = append(unique, t.Object)
 			}
@@ -61,17 +66,20 @@ func (b *builder) findPeers(ctx context.Context, object tuple.Object, maxReads i
 				}
 				classes[subject] = steps[next]
 			}
+
 			err = cmp.Or(b.grow(tupleBytes), countRead())
 			return err == nil
 		})
 		err = cmp.Or(err, scanErr, countRead())
 	}
+
 	if errors.Is(err, errTooManyReads) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
+
 	for _, o := range unique {
 		delete(classes, tuple.Subject{Type: o.Type, ID: o.ID})
 	}

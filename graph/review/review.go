@@ -158,8 +158,10 @@ func Run(ctx context.Context, g *graph.Graph, v store.View, q *Query, lease grap
 			return nil, err
 		}
 	}
+
 	limited, cancel := context.WithTimeout(ctx, q.Time)
 	defer cancel()
+
 	// These strings go into the message that explains why a review is incomplete.
 	where, noun := "", "row"
 	var err error
@@ -173,6 +175,7 @@ func Run(ctx context.Context, g *graph.Graph, v store.View, q *Query, lease grap
 			return nil, err
 		}
 	}
+
 	switch {
 	case errors.Is(err, errFull):
 		b.out.Incomplete = fmt.Sprintf("it stopped%s at the limit of %s", where, numfmt.Count(q.MaxRows, noun))
@@ -267,6 +270,7 @@ func (b *builder) addAllPaths(ctx context.Context, rows []Row) (n int, err error
 			return 0, err
 		}
 	}
+
 	// firstRows holds the first row of each class.
 	firstRows := map[int]*Row{}
 	for i := range rows {
@@ -315,6 +319,7 @@ func (b *builder) listSubjects(ctx context.Context, p Permission, object tuple.S
 		if b.SubjectType != "" && typ != b.SubjectType {
 			continue
 		}
+
 		var useErr error
 		_, err := b.graph.ListSubjects(ctx, b.view, &graph.SubjectsQuery{
 			Object:     object.Object(),
@@ -400,6 +405,7 @@ func (b *builder) addPaths(ctx context.Context, row *Row, q *graph.Query) error 
 	if err != nil {
 		return err
 	}
+
 	row.HasMorePaths = grants.HasMore
 	size := 0
 	for _, a := range grants.Access {
@@ -409,12 +415,14 @@ func (b *builder) addPaths(ctx context.Context, row *Row, q *graph.Query) error 
 		if p.Kind == KindWildcard && b.deniesUnnamedSubject(ctx, *q) {
 			p.Kind, p.Via = KindIndirect, "as an exception from a ban of "+row.Subject.Type+":*"
 		}
+
 		for _, step := range slices.Concat(a.Paths...) {
 			p.Tuples = append(p.Tuples, b.indexOf(step.Tuple))
 			if expires := step.Tuple.ExpireTime.UnixNano(); expires != 0 && (p.Expires == 0 || expires < p.Expires) {
 				p.Expires = expires
 			}
 		}
+
 		row.Paths = append(row.Paths, p)
 		size += p.bytes()
 	}

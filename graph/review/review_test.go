@@ -89,6 +89,7 @@ func TestRun_EqualsTheOracleOnRandomWorlds(t *testing.T) {
 		if len(w.Tuples[rev]) == 0 {
 			return
 		}
+
 		now, chosen := random.Time(w.Rand), w.Tuples[rev][w.Rand.IntN(len(w.Tuples[rev]))]
 		ofObject := review.Query{Scope: review.OfObject, Target: tuple.Subject{Type: chosen.Object.Type, ID: chosen.Object.ID}, Now: now}
 		ofSubject := review.Query{Scope: review.OfSubject, Target: random.Subject(w.Rand, w.Schema), Permissions: allPermissions(w), Now: now}
@@ -97,6 +98,7 @@ func TestRun_EqualsTheOracleOnRandomWorlds(t *testing.T) {
 				ofObject.Permissions = append(ofObject.Permissions, p)
 			}
 		}
+
 		queries := []review.Query{ofObject, ofSubject}
 		switch seed % 7 {
 		case 0:
@@ -104,11 +106,13 @@ func TestRun_EqualsTheOracleOnRandomWorlds(t *testing.T) {
 		case 1:
 			queries = append(queries, review.Query{Scope: review.OfMany, SubjectType: chosen.Subject.Type, Permissions: allPermissions(w), Now: now})
 		}
+
 		for _, q := range queries {
 			r := run(t, w.Graph, oracletest.ViewOf(t, w.Store, rev), q)
 			if hasFailed := slices.ContainsFunc(r.Rows, func(row review.Row) bool { return row.Outcome == graph.OutcomeFailed }); hasFailed != (r.Incomplete != "") {
 				t.Errorf("seed %d: the review of %s is incomplete: %q, want that only with a failed row", seed, q.Target, r.Incomplete)
 			}
+
 			subjects := allSubjects(w)
 			if q.Scope == review.OfSubject {
 				subjects = []tuple.Subject{q.Target}
@@ -127,6 +131,7 @@ func TestRun_EqualsTheOracleOnRandomWorlds(t *testing.T) {
 					}
 				}
 			}
+
 			for _, row := range r.Rows {
 				paths += len(row.Paths)
 				if problem := pathProblem(w, rev, now, r, row, !kinds.Negation); problem != "" {
@@ -135,6 +140,7 @@ func TestRun_EqualsTheOracleOnRandomWorlds(t *testing.T) {
 			}
 		}
 	})
+
 	if want := oracletest.MinCases(1000); paths < want {
 		t.Errorf("got %d paths, want at least %d", paths, want)
 	}

@@ -33,6 +33,7 @@ func (b *builder) addSubjects(ctx context.Context) error {
 	found := subjectSet{limit: b.MaxRows, has: map[tuple.Subject]bool{}}
 	findErr := b.findSubjectsWithTuples(ctx, &found)
 	withTuples := len(found.list)
+
 	for i := 0; i < len(b.Permissions) && findErr == nil; i++ {
 		findErr = b.listSubjects(ctx, b.Permissions[i], b.Target, func(row Row) error { return b.addToSet(&found, row.Subject) })
 		if errors.As(findErr, new(*graph.LimitError)) {
@@ -43,11 +44,13 @@ func (b *builder) addSubjects(ctx context.Context) error {
 	if findErr != nil && !errors.Is(findErr, errFull) {
 		return findErr
 	}
+
 	for _, part := range [][]tuple.Subject{found.list[:withTuples], found.list[withTuples:]} {
 		if err := sortWithPauses(ctx, b, part, compareSubjects); err != nil {
 			return err
 		}
 	}
+
 	for _, subject := range found.list {
 		if err := b.addSubject(ctx, subject); err != nil {
 			return err
@@ -116,9 +119,11 @@ func (b *builder) addSubject(ctx context.Context, subject tuple.Subject) (err er
 			}
 		}
 	}
+
 	if s.Rows, err = b.rowsOf(ctx, subject, nil); err != nil {
 		return err
 	}
+
 	s.Remaining = s.Rows
 	if len(hidden) == 0 {
 		// Count the rows a second time. Rows and Remaining share memory here, but the API response holds a
@@ -129,6 +134,7 @@ func (b *builder) addSubject(ctx context.Context, subject tuple.Subject) (err er
 	} else if s.Remaining, err = b.rowsOf(ctx, subject, hidden); err != nil {
 		return err
 	}
+
 	b.out.Subjects = append(b.out.Subjects, s)
 	return b.grow(0)
 }
@@ -149,6 +155,7 @@ func (b *builder) rowsOf(ctx context.Context, subject tuple.Subject, hidden []gr
 		if checkErr == nil && a.Decision == graph.Denied {
 			continue
 		}
+
 		row := newRow(subject, p.Name, q.Object, graph.Listed{Decision: a.Decision, Missing: a.Missing, Err: checkErr})
 		err = b.completeRow(&row)
 		if err == nil && checkErr == nil {

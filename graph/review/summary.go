@@ -137,6 +137,7 @@ func (r *Review) summarize(pacer *pace.Pacer, rows []Row) []Line {
 	indexes := map[part]int{}
 	// examples holds the first counted object or subject of each line.
 	var examples []tuple.Subject
+
 	for i := range rows {
 		row := &rows[i]
 		pacer.Step(1 + len(row.Paths))
@@ -150,6 +151,7 @@ func (r *Review) summarize(pacer *pace.Pacer, rows []Row) []Line {
 				lines = append(lines, Line{Permission: row.Permission, Type: example.Type, IsOnlySubtracted: row.IsOnlySubtracted, Kind: p.kind, Via: p.via})
 				examples = append(examples, example)
 			}
+
 			if example.IsWildcard() {
 				examples[index] = example
 			}
@@ -158,10 +160,12 @@ func (r *Review) summarize(pacer *pace.Pacer, rows []Row) []Line {
 			lines[index].Expiring += p.expiring
 		}
 	}
+
 	for i := range lines {
 		pacer.Step(1)
 		lines[i].Text = lines[i].text(r.Scope, examples[i])
 	}
+
 	slices.SortFunc(lines, func(a, b Line) int {
 		pacer.Step(1)
 		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(b.Rows, a.Rows), strings.Compare(a.Via, b.Via))
@@ -184,6 +188,7 @@ func (r *Row) parts() []part {
 	case len(r.Paths) == 0:
 		return []part{{kind: KindUnknown}}
 	}
+
 	var parts []part
 	for _, p := range r.Paths {
 		i := slices.IndexFunc(parts, func(other part) bool { return other.via == p.Via })
@@ -191,6 +196,8 @@ func (r *Row) parts() []part {
 			i = len(parts)
 			parts = append(parts, part{kind: p.Kind, via: p.Via, conditional: 1, expiring: 1})
 		}
+
+		// A part is conditional or expiring only if all of its paths are.
 		if !p.IsConditional {
 			parts[i].conditional = 0
 		}
@@ -213,6 +220,7 @@ func (l *Line) text(scope Scope, example tuple.Subject) string {
 	case l.Rows == 1:
 		who = example.String()
 	}
+
 	switch {
 	case l.Kind == KindException && scope == OfMany:
 		return who + " excepted from a wildcard"

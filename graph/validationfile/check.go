@@ -39,10 +39,12 @@ func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.
 	single := f.Constraints().Relations()
 	hierarchy := store.NewHierarchy(single, nil)
 	isTaken := map[tuple.Key]bool{}
+
 	for _, source := range f.Tuples {
 		if pause() != nil {
 			break
 		}
+
 		t, err := tuple.ParseTuple(source.Text)
 		if err == nil {
 			err = g.CheckTuple(t)
@@ -50,6 +52,7 @@ func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.
 		if first, isDuplicate := seen[t.Key()]; err == nil && isDuplicate {
 			err = fmt.Errorf("%s is a duplicate of %s", t.Key(), f.describeLine(first))
 		}
+
 		if tupleSet := (tuple.Key{Object: t.Object, Relation: t.Relation}); err == nil && single.Has(t.Object.Type, t.Relation) {
 			_, code := hierarchy.Follow(t)
 			if isTaken[tupleSet] || !store.FitsSingle(t) {
@@ -62,6 +65,7 @@ func (f *File) checkTuples(pause schema.Pauser, g *graph.Graph) (tuples []tuple.
 			}
 			isTaken[tupleSet] = true
 		}
+
 		if err != nil {
 			errs = append(errs, &Error{Name: source.File, Line: source.Line, Text: err.Error()})
 			continue

@@ -46,6 +46,7 @@ func FindSchema(name string, data []byte) (inline, path *yaml.Node, invalid *Err
 	if len(root.Content) == 0 || root.Content[0].Kind != yaml.MappingNode {
 		return nil, nil, nil
 	}
+
 	for key, value := range pairs(root.Content[0]) {
 		switch {
 		case value.Kind != yaml.ScalarNode:

@@ -72,17 +72,20 @@ func (ev *evaluator) expect(ctx context.Context, file string, e Expectation) (er
 	fail := func(line int, format string, args ...any) {
 		errs = append(errs, &Error{Name: file, Line: line, Text: e.Target.Text + ": " + fmt.Sprintf(format, args...)})
 	}
+
 	found, err := ev.members(ctx, e)
 	if err != nil {
 		fail(e.Target.Line, "%v", err)
 		return errs
 	}
+
 	for _, line := range e.Subjects {
 		want, err := parseMember(line.Text)
 		if err != nil {
 			fail(line.Line, "%q: %v", line.Text, err)
 			continue
 		}
+
 		via, ok := found[want.text]
 		delete(found, want.text)
 		switch {
@@ -92,6 +95,7 @@ func (ev *evaluator) expect(ctx context.Context, file string, e Expectation) (er
 			fail(line.Line, "[%s] is %s, not %s", want.text, strings.Join(via, "/"), strings.Join(want.via, "/"))
 		}
 	}
+
 	for _, text := range slices.Sorted(maps.Keys(found)) {
 		fail(e.Target.Line, "[%s] is %s, but is not listed", text, strings.Join(found[text], "/"))
 	}

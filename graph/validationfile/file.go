@@ -129,6 +129,7 @@ func parse(f *File, data []byte) (*File, error) {
 	if len(root.Content) == 0 || root.Content[0].Kind != yaml.MappingNode {
 		return nil, &Error{Name: f.Name, Line: 1, Text: "a validation file must be a mapping with the keys schema, relationships, assertions and validation"}
 	}
+
 	f.isSilenced = silencedLines(data)
 	seen := map[string]int{}
 	for key, value := range pairs(root.Content[0]) {
@@ -139,10 +140,12 @@ func parse(f *File, data []byte) (*File, error) {
 		if seen["schema"] > 0 && seen["schemaFile"] > 0 {
 			return nil, f.errorAt(key, "use only one of schema and schemaFile")
 		}
+
 		if err := f.parseSection(key, value); err != nil {
 			return nil, err
 		}
 	}
+
 	hasOnlyTuples := len(seen) == 1 && len(f.Tuples) > 0
 	if !f.HasSchema() && !hasOnlyTuples {
 		return nil, &Error{Name: f.Name, Line: 1, Text: "the file has no schema; add it with the key schema"}

@@ -48,10 +48,12 @@ func formatWithin(name string, data []byte) (string, error) {
 	if len(root.Content) == 0 {
 		return text, nil
 	}
+
 	for key, value := range pairs(root.Content[0]) {
 		if key.Value != "schema" || strings.Trim(value.Value, "\n") == "" {
 			continue
 		}
+
 		// The schema text starts on the line after the "|".
 		lines := strings.SplitAfter(text, "\n")
 		old := strings.Split(strings.TrimRight(value.Value, "\n"), "\n")
@@ -59,10 +61,13 @@ func formatWithin(name string, data []byte) (string, error) {
 		if value.Style&yaml.LiteralStyle == 0 || end > len(lines) || !slices.EqualFunc(lines[first:end], old, endsWith) {
 			return "", &Error{Name: name, Line: key.Line, Text: `only a schema in lines below "schema: |-" can be formatted`}
 		}
+
 		formatted, err := formatSchema(NewSchema(name, value.Value, first+1))
 		if err != nil {
 			return "", err
 		}
+
+		// Keep the file's indentation and line endings.
 		last := strings.TrimRight(lines[end-1], "\r\n")
 		indent := strings.TrimSuffix(last, old[len(old)-1])
 		newline := lines[first-1][len(strings.TrimRight(lines[first-1], "\r\n")):]

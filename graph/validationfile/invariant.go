@@ -56,10 +56,12 @@ func (f *File) parseInvariants(n *yaml.Node) error {
 	if n.Kind != yaml.SequenceNode && n.Tag != "!!null" {
 		return f.errorAt(n, form)
 	}
+
 	for _, item := range n.Content {
 		if item.Kind != yaml.MappingNode || len(item.Content) != 2 {
 			return f.errorAt(item, form)
 		}
+
 		var typ, text Part
 		if err := f.parseScalar(item.Content[0], &typ); err != nil {
 			return err
@@ -84,12 +86,14 @@ func (f *File) checkConstraints(ctx context.Context, pause schema.Pauser, s *sch
 	if err != nil {
 		return err
 	}
+
 	relations := slices.Concat(f.Single, f.Acyclic)
 	for i, relation := range relations {
 		if results[i].Fails() {
 			r.Errors = append(r.Errors, &Error{Name: f.Name, Line: relation.Line, Text: results[i].String()})
 		}
 	}
+
 	for i, result := range results[len(relations):] {
 		invariant := f.Invariants[i]
 		if result.Fails() {
@@ -99,6 +103,7 @@ func (f *File) checkConstraints(ctx context.Context, pause schema.Pauser, s *sch
 		if result.ErrorText != "" {
 			continue
 		}
+
 		if warning := result.Invariant.Warning(); warning != "" {
 			r.Warnings = append(r.Warnings, &Error{Name: f.Name, Line: invariant.Line, Text: fmt.Sprintf("warning: never %s: %s", invariant, warning)})
 		}

@@ -91,6 +91,7 @@ func recognize(name string, data *io.SectionReader) format {
 	// Detect JSON tuples from the first line alone. They are also valid YAML, but a tuple file may be too
 	// large to parse as a document.
 	keys := jsonKeys([]byte(line))
+
 	switch {
 	case schemaStart.MatchString(line):
 		return format{kind: SchemaFile}
@@ -142,6 +143,7 @@ func recognizeDocument(name string, data *io.SectionReader) format {
 			keys = append(keys, key.Value)
 		}
 	}
+
 	switch {
 	case containsAny(keys, "type_definitions", "typeDefinitions", "schema_version", "schemaVersion"):
 		return format{ModelFile, jsonModel}

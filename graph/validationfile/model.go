@@ -34,6 +34,7 @@ func (f *File) setModel(name string, data []byte, firstLine int) error {
 	if err != nil {
 		return modelError(name, firstLine, err)
 	}
+
 	f.Schema = Schema{Text: text, origins: []origin{{textLine: 1, name: name, line: firstLine, isConverted: true}}}
 	return nil
 }
@@ -89,6 +90,7 @@ func (f *File) parseModules(name string, data []byte) (*openfgav1.AuthorizationM
 	if err != nil {
 		return nil, err
 	}
+
 	var modules []transformer.ModuleFile
 	for _, file := range list.Contents.Value {
 		path, text, err := f.files.read(name, file.Value)
@@ -101,6 +103,7 @@ func (f *File) parseModules(name string, data []byte) (*openfgav1.AuthorizationM
 		}
 		modules = append(modules, transformer.ModuleFile{Name: file.Value, Contents: string(text)})
 	}
+
 	m, err := transformer.TransformModuleFilesToModel(modules, list.Schema.Value)
 	if e := new(transformer.ModuleTransformationSingleError); errors.As(err, &e) && e.File != "" {
 		return nil, modelError(resolve(name, e.File), 1, e)

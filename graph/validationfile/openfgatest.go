@@ -47,6 +47,7 @@ func (r *openFGATestConverter) group(t *openFGATest) testGroup {
 		}
 		return testGroup{tests: []test{{run: func(context.Context, *evaluator) Errors { return Errors{invalid} }}}}
 	}
+
 	r.testName, r.tests = t.Name, nil
 	r.counts.Tuples += len(tuples)
 	for _, c := range t.Check {
@@ -101,12 +102,14 @@ func (r *openFGATestConverter) addChecks(c checkTest, line int) error {
 	if err != nil {
 		return err
 	}
+
 	if c.User != "" {
 		c.Users = []string{c.User}
 	}
 	if c.Object != "" {
 		c.Objects = []string{c.Object}
 	}
+
 	for _, relation := range slices.Sorted(maps.Keys(c.Assertions)) {
 		want := c.Assertions[relation]
 		for _, user := range c.Users {
@@ -205,6 +208,7 @@ func (r *openFGATestConverter) addObjectLists(l objectsTest, line int) error {
 	if err != nil {
 		return err
 	}
+
 	for _, relation := range slices.Sorted(maps.Keys(l.Assertions)) {
 		want := l.Assertions[relation]
 		assert := func(ctx context.Context, ev *evaluator) error {
@@ -213,11 +217,13 @@ func (r *openFGATestConverter) addObjectLists(l objectsTest, line int) error {
 			if _, err := ev.graph.ListObjects(ctx, ev.view, q, got.add); err != nil || got.err != nil {
 				return cmp.Or(err, got.err)
 			}
+
 			check := func(object string) (*graph.Query, error) {
 				return ev.openFGAQuery(object, relation, l.User, values)
 			}
 			return ev.compare(ctx, got.allowed, want.value, check)
 		}
+
 		r.counts.Lists++
 		r.add(cmp.Or(want.line, line), fmt.Sprintf("list_objects %s#%s@%s", l.Type, relation, l.User), schema.RelationName{Type: l.Type, Name: relation}, assert)
 	}
@@ -237,11 +243,13 @@ func (r *openFGATestConverter) addUserLists(l usersTest, line int) error {
 	if err != nil {
 		return err
 	}
+
 	filter := l.UserFilter[0]
 	suffix := ""
 	if filter.Relation != "" {
 		suffix = "#" + filter.Relation
 	}
+
 	for _, relation := range slices.Sorted(maps.Keys(l.Assertions)) {
 		want := l.Assertions[relation]
 		assert := func(ctx context.Context, ev *evaluator) error {
@@ -250,9 +258,11 @@ func (r *openFGATestConverter) addUserLists(l usersTest, line int) error {
 			if _, err := ev.graph.ListSubjects(ctx, ev.view, q, got.add); err != nil || got.err != nil {
 				return cmp.Or(err, got.err)
 			}
+
 			check := func(user string) (*graph.Query, error) { return ev.openFGAQuery(l.Object, relation, user, values) }
 			return ev.compare(ctx, got.allowed, want.value.Users, check)
 		}
+
 		query := fmt.Sprintf("list_users %s#%s@%s%s", l.Object, relation, filter.Type, suffix)
 		r.counts.Lists++
 		r.add(cmp.Or(want.line, line), query, schema.RelationName{Type: object.Type, Name: relation}, assert)

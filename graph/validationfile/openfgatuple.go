@@ -47,10 +47,12 @@ func (f *File) readTuples(inline []located[openFGATuple], files ...located[strin
 	if err != nil {
 		return nil, err
 	}
+
 	for _, file := range files {
 		if file.value == "" {
 			continue
 		}
+
 		path, data, err := f.files.read(f.Name, file.value)
 		format := recognize(path, inMemory(data))
 		if err == nil && format.kind != OpenFGATupleFile {
@@ -59,6 +61,7 @@ func (f *File) readTuples(inline []located[openFGATuple], files ...located[strin
 		if err != nil {
 			return nil, &Error{Name: f.Name, Line: file.line, Text: fmt.Sprintf("read tuple file %s: %v", file.value, err)}
 		}
+
 		tuples, err := parseOpenFGATuples(path, data, format.syntax)
 		if err != nil {
 			return nil, err
@@ -140,6 +143,7 @@ func parseTupleTable(name string, data []byte) (tuples []located[openFGATuple], 
 			return nil, &Error{Name: name, Line: 1, Text: fmt.Sprintf("unknown or duplicate column %q; the columns are %s", column, strings.Join(tupleColumns, ","))}
 		}
 	}
+
 	for {
 		record, err := r.Read()
 		if errors.Is(err, io.EOF) {
@@ -149,6 +153,7 @@ func parseTupleTable(name string, data []byte) (tuples []located[openFGATuple], 
 		if e := new(csv.ParseError); errors.As(err, &e) {
 			return nil, &Error{Name: name, Line: e.Line, Text: "not CSV: " + e.Err.Error()}
 		}
+
 		cell := map[string]string{}
 		for i, column := range header {
 			cell[column] = record[i]
@@ -157,6 +162,7 @@ func parseTupleTable(name string, data []byte) (tuples []located[openFGATuple], 
 		if cell["user_relation"] != "" {
 			t.User += "#" + cell["user_relation"]
 		}
+
 		line, _ := r.FieldPos(0)
 		t.Condition.Name = cell["condition_name"]
 		if cell["condition_context"] != "" {

@@ -51,6 +51,7 @@ func appendOperands(operands []operand, part operand) []operand {
 	default:
 		return append(operands, part)
 	}
+
 	part.operator = ""
 	for _, child := range schema.Children(part.expr) {
 		part.expr = child
@@ -87,6 +88,7 @@ func (o operand) removeFromExpr(e schema.Expr) schema.Expr {
 	if e == o.expr {
 		return &schema.Nil{}
 	}
+
 	var children []schema.Expr
 	_, isIntersection := e.(*schema.Intersection)
 	for _, child := range schema.Children(e) {
@@ -94,6 +96,7 @@ func (o operand) removeFromExpr(e schema.Expr) schema.Expr {
 			children = append(children, o.removeFromExpr(child))
 		}
 	}
+
 	switch e.(type) {
 	case *schema.Union:
 		return &schema.Union{Children: children}

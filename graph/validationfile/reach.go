@@ -88,14 +88,17 @@ func (r *reach) visit(current atom) subjectSet {
 		}
 		return r.sets[current]
 	}
+
 	rel := relationOf(r.lowered, current)
 	if rel == nil || !r.spend(nil) {
 		return nil
 	}
+
 	outerLow := r.low
 	r.open = append(r.open, current)
 	i := len(r.open)
 	r.index[current] = i
+
 	for {
 		changesBefore := r.changes
 		r.low = i + 1
@@ -103,6 +106,7 @@ func (r *reach) visit(current atom) subjectSet {
 			r.sets[current] = set
 			r.changes++
 		}
+
 		switch {
 		case r.low < i:
 			// The atom belongs to a cycle that began at an earlier atom, which will recompute it.
@@ -114,6 +118,7 @@ func (r *reach) visit(current atom) subjectSet {
 			r.low = outerLow
 			return r.sets[current]
 		}
+
 		// The atom begins a cycle whose sets have changed. Compute the cycle again.
 		r.close(i, 0)
 	}
@@ -148,6 +153,7 @@ func (r *reach) spend(set subjectSet) bool {
 func (r *reach) expr(current atom, e schema.Expr) subjectSet {
 	r.nesting++
 	defer func() { r.nesting-- }()
+
 	via := []string{"<" + current.object.String() + "#" + current.name + ">"}
 	var operands []subjectSet
 	add := func(set subjectSet) {
@@ -159,6 +165,7 @@ func (r *reach) expr(current atom, e schema.Expr) subjectSet {
 	for _, child := range schema.Children(e) {
 		add(r.expr(current, child))
 	}
+
 	// needsAll is set if a subject must be in all operands, and not just in one of them.
 	needsAll := false
 	switch e := e.(type) {
@@ -183,6 +190,7 @@ func (r *reach) expr(current atom, e schema.Expr) subjectSet {
 		}
 		needsAll = e.All
 	}
+
 	if !needsAll || len(operands) == 0 {
 		return union(operands...)
 	}

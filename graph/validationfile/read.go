@@ -38,6 +38,7 @@ func Read(name string, data *io.SectionReader, o Options) (*File, error) {
 	if f.Kind == TupleFile {
 		return f, nil
 	}
+
 	text, err := readAll(data)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", name, system.RootCause(err))
@@ -45,6 +46,7 @@ func Read(name string, data *io.SectionReader, o Options) (*File, error) {
 	if err := requirePlainText(name, text); err != nil {
 		return nil, err
 	}
+
 	switch f.Kind {
 	case ValidationFile:
 		return parse(f, text)
@@ -167,6 +169,7 @@ func (d directory) read(referrer, path string) (name string, data []byte, err er
 			data, err = d.readInRepository(name)
 		}
 	}
+
 	if d.Overlay != nil && (err == nil || errors.Is(err, os.ErrNotExist)) {
 		if content, ok := d.Overlay(name); ok {
 			data, err = []byte(content), nil
@@ -175,6 +178,7 @@ func (d directory) read(referrer, path string) (name string, data []byte, err er
 	if err != nil {
 		return "", nil, system.RootCause(err)
 	}
+
 	if err := requirePlainText(name, data); err != nil {
 		return "", nil, err
 	}

@@ -127,6 +127,7 @@ func (s *Schema) resolveImports(d directory) error {
 	if !schema.UsesImports(s.Text) {
 		return nil
 	}
+
 	r := &importResolver{directory: d, isDone: map[string]bool{}}
 	if err := r.add(*s); err != nil {
 		if len(r.isDone) == 0 {
@@ -135,6 +136,7 @@ func (s *Schema) resolveImports(d directory) error {
 		}
 		return err
 	}
+
 	slices.Sort(r.flags)
 	var text strings.Builder
 	text.WriteString(strings.Join(r.flags, ""))
@@ -182,15 +184,18 @@ func (r *importResolver) add(s Schema) *Error {
 	}
 	name := filepath.Clean(s.origins[0].name)
 	r.isDone[name] = false
+
 	for _, u := range parsed.Uses {
 		if line := "use " + u.Flag + "\n"; u.Flag != "import" && !slices.Contains(r.flags, line) {
 			r.flags = append(r.flags, line)
 		}
 	}
+
 	for _, i := range parsed.Imports {
 		fail := func(problem any) *Error {
 			return s.errorAt(i.Pos.Line, i.Pos.Column, fmt.Sprintf("import %q: %v", i.Path, problem))
 		}
+
 		isDone, isKnown := r.isDone[resolve(name, i.Path)]
 		if isDone {
 			continue
@@ -201,6 +206,7 @@ func (r *importResolver) add(s Schema) *Error {
 		if len(r.isDone) == maxSchemaFiles {
 			return fail(fmt.Sprintf("the schema has more than %d files", maxSchemaFiles))
 		}
+
 		next, data, err := r.directory.read(name, i.Path)
 		if err != nil {
 			return fail(err)
@@ -209,11 +215,13 @@ func (r *importResolver) add(s Schema) *Error {
 		if r.importedBytes > maxImportedBytes {
 			return fail(fmt.Sprintf("the imported files are too large; the limit for a schema is %d bytes", schema.MaxSourceLen))
 		}
+
 		if err := r.add(NewSchema(next, string(data), 1)); err != nil {
 			return err
 		}
 	}
 	r.isDone[name] = true
+
 	// CutDirectives has blanked out the directives. Trim the spaces that they have left behind.
 	lines := strings.Split(rest, "\n")
 	source := strings.Split(s.Text, "\n")

@@ -32,11 +32,13 @@ func Cut(name string, data []byte, o Options) (*Sections, error) {
 	if f.Kind != ValidationFile {
 		return f.convertedSections(), nil
 	}
+
 	root, lines, err := parseLines(data)
 	if err != nil {
 		return nil, err
 	}
 	s := &Sections{Name: name, Schema: f.Schema.Text}
+
 	// begin returns the index of a key's first line, including the comments and empty lines above it.
 	begin := func(key *yaml.Node) int {
 		first := key.Line - 1
@@ -45,6 +47,7 @@ func Cut(name string, data []byte, o Options) (*Sections, error) {
 		}
 		return first
 	}
+
 	// The content of a mapping alternates between keys and values.
 	nodes := root.Content
 	for i := 0; i < len(nodes); i += 2 {
@@ -53,6 +56,7 @@ func Cut(name string, data []byte, o Options) (*Sections, error) {
 		if i+2 < len(nodes) {
 			to = begin(nodes[i+2])
 		}
+
 		switch key.Value {
 		case "relationships":
 			s.Tuples = value.Value
@@ -63,6 +67,7 @@ func Cut(name string, data []byte, o Options) (*Sections, error) {
 			s.Rest += strings.Join(lines[from:to], "")
 		}
 	}
+
 	s.Head = strings.TrimLeft(s.Head, "\n")
 	s.Rest = strings.Trim(s.Rest, "\n")
 	return s, nil

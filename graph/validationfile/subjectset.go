@@ -159,6 +159,7 @@ func (a subjectSet) subtract(b subjectSet) subjectSet {
 			maps.DeleteFunc(named, func(n tuple.Subject, _ entry) bool { return n == s || wildcardOf(n) != s })
 			e.except = union(e.except, named)
 		}
+
 		w, hasWildcard := b[wildcardOf(s)]
 		exception, isException := w.except[s]
 		switch {
@@ -179,6 +180,7 @@ func (a subjectSet) subtract(b subjectSet) subjectSet {
 			out[s] = e.combine(caveat)
 		}
 	}
+
 	maps.Copy(out, spared)
 	return out
 }

@@ -46,11 +46,13 @@ func newSuite(ctx context.Context, f *File) (*suite, error) {
 	if len(errs) > 0 {
 		return nil, errs
 	}
+
 	symbols := store.New(store.Options{}).Symbols()
 	g, err := graph.Compile(parsed, symbols)
 	if err != nil {
 		return nil, err
 	}
+
 	tuples, errs := f.checkTuples(pace.Never, g)
 	if len(errs) > 0 {
 		return nil, errs
@@ -59,6 +61,7 @@ func newSuite(ctx context.Context, f *File) (*suite, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &suite{schema: parsed, symbols: symbols, constraints: f.Constraints(), known: map[schema.RelationName]dependencies{}}
 	return s, s.addTestsOf(ctx, f, ev)
 }
@@ -78,6 +81,7 @@ func (s *suite) addTestsOf(ctx context.Context, f *File, base *evaluator) error 
 			s.tests = append(s.tests, suiteTest{t, ev, s.dependenciesOf(t.target)})
 		}
 	}
+
 	for _, invariant := range f.Invariants {
 		parsed, err := schema.Pauser(ctx.Err).ParseInvariant(s.schema, invariant.Type, invariant.Text)
 		if err != nil {
@@ -113,15 +117,18 @@ func (s *suite) passesWithout(ctx context.Context, o operand) (bool, error) {
 				return false, fmt.Errorf("compile the schema without %s: %w", o, err)
 			}
 		}
+
 		t.evaluator.graph = g
 		if len(t.run(ctx, t.evaluator)) > 0 {
 			return false, context.Cause(ctx)
 		}
 	}
+
 	for _, invariant := range s.invariants {
 		if !invariant.dependencies[o.relation] {
 			continue
 		}
+
 		set := constraint.Set{Single: s.constraints.Single, Acyclic: s.constraints.Acyclic, Never: []string{invariant.constraintText()}}
 		results, err := constraint.Check(ctx, func() error { return context.Cause(ctx) }, variant, set, nil)
 		if err != nil || slices.ContainsFunc(results, constraint.Result.Fails) {

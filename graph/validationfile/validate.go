@@ -65,6 +65,7 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 	if err := f.RequireSchema(); err != nil {
 		return nil, err
 	}
+
 	pause := schema.Pauser(func() error { return scheduler.Pause(ctx) })
 	parsed, schemaWarnings, errs := f.Schema.check(pause)
 	if err := pause(); err != nil {
@@ -73,11 +74,13 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 	if len(errs) > 0 {
 		return &Result{Errors: errs}, nil
 	}
+
 	symbols := store.New(store.Options{}).Symbols()
 	g, err := graph.CompileWithPauses(pause, parsed, symbols)
 	if err != nil {
 		return nil, err
 	}
+
 	r := &Result{IsSchemaValid: true}
 	if f.Kind != OpenFGAStoreFile {
 		// The schema of an OpenFGA store file is generated, so the file's author cannot act on its warnings.
@@ -87,6 +90,7 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 	if err := pause(); err != nil {
 		return nil, err
 	}
+
 	ev, err := newEvaluator(symbols, g, r.Tuples)
 	if err != nil {
 		return nil, err
@@ -138,12 +142,14 @@ func (f *File) runTests(ctx context.Context, pause schema.Pauser, base *evaluato
 		// report the same errors again.
 		return nil
 	}
+
 	for _, group := range groups {
 		ev, errs, err := f.evaluatorOf(group, base)
 		if err != nil {
 			return err
 		}
 		r.Errors = append(r.Errors, errs...)
+
 		for i := 0; ev != nil && i < len(group.tests); i++ {
 			if err := pause(); err != nil {
 				return err
@@ -179,6 +185,7 @@ func (ev *evaluator) assert(ctx context.Context, file string, a Assertion) Error
 	failure := func(format string, args ...any) Errors {
 		return Errors{{Name: file, Line: a.Line, Text: fmt.Sprintf("%s %s: ", a.Kind, a.Text) + fmt.Sprintf(format, args...)}}
 	}
+
 	q, caveatContext, err := a.Query()
 	if err != nil {
 		return failure("%v", err)
@@ -187,6 +194,7 @@ func (ev *evaluator) assert(ctx context.Context, file string, a Assertion) Error
 	if err != nil {
 		return failure("%v", err)
 	}
+
 	if want := expectedDecisions[a.Kind]; result.Decision != want {
 		missing := ""
 		if len(result.Missing) > 0 {

@@ -23,6 +23,7 @@ func decodeStrictly(name string, data []byte, target any) *Error {
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	decoder.KnownFields(true)
 	err := decoder.Decode(target)
+
 	// Read to the end of the file. Additional documents are allowed only if they are empty.
 	for err == nil {
 		var next yaml.Node
@@ -31,6 +32,7 @@ func decodeStrictly(name string, data []byte, target any) *Error {
 			return &Error{Name: name, Line: next.Line, Text: "there is more than one YAML document; use a file for each"}
 		}
 	}
+
 	if e := new(yaml.TypeError); errors.As(err, &e) {
 		message := unknownField.ReplaceAllString(e.Errors[0], `unknown key "$1"`)
 		return yamlError(name, "", wrongType.ReplaceAllString(message, "a value of the type $1$2 does not belong here"))

@@ -8,6 +8,7 @@ func (p *parser) grants() error {
 	roles := p.cat.roles
 	p.direct = make([]bits, len(roles))
 	p.excluded = make([]bits, len(roles))
+
 	selectors := 0
 	for _, r := range p.rows["grants"] {
 		i, known := p.index[r.fields[0]]
@@ -17,6 +18,7 @@ func (p *parser) grants() error {
 		case p.direct[i] != nil:
 			return r.errorf("the role %s is a duplicate; write its grants in one row", r.fields[0])
 		}
+
 		words := r.list(1)
 		if r.entry == "" {
 			// Rows generated from declared services do not count toward the limit. They contain no patterns
@@ -26,6 +28,7 @@ func (p *parser) grants() error {
 		if selectors > maxSelectors {
 			return r.errorf("more than %d words of grants; use tiers and \"*\"", maxSelectors)
 		}
+
 		roles[i].Known = true
 		var err error
 		p.direct[i], p.excluded[i], err = p.selectAll(words, r)
@@ -33,6 +36,7 @@ func (p *parser) grants() error {
 			return err
 		}
 	}
+
 	for i, role := range roles {
 		if p.direct[i] == nil {
 			p.direct[i] = newBits(len(p.verbTable.names))

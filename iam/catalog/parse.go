@@ -89,6 +89,7 @@ func (p *parser) kinds() error {
 	if len(rows) > maxKinds {
 		return rows[maxKinds].errorf("more than %d kinds", maxKinds)
 	}
+
 	c := p.cat
 	c.kindOf = make(map[string]*Kind, len(rows))
 	for _, r := range rows {
@@ -106,6 +107,8 @@ func (p *parser) kinds() error {
 		}
 		c.kindOf[k.ID] = k
 	}
+
+	// Check the parents in a second pass, because a kind may come before its parent.
 	for _, r := range rows {
 		for _, parent := range r.list(2) {
 			if c.kindOf[parent] == nil {
@@ -113,6 +116,7 @@ func (p *parser) kinds() error {
 			}
 		}
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(c.kindOf)) {
 		c.kinds = append(c.kinds, c.kindOf[id])
 	}

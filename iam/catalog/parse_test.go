@@ -70,6 +70,7 @@ func TestParse_ErrorsNameLineAndProblem(t *testing.T) {
 		}
 		return strings.Replace(small, old, new, 1)
 	}
+
 	for name, c := range map[string]struct{ text, want string }{
 		"empty":                {"", "the section [grants] is missing"},
 		"first line":           {"hello\n", `line 1: the first line has to be "catalogue 1"`},

@@ -57,6 +57,7 @@ func (p *parser) setKinds(role *Role, r row) error {
 	if len(words) == 1 && words[0] == "*" {
 		return nil
 	}
+
 	role.Kinds = []string{}
 	for _, w := range words {
 		service, isWildcard := strings.CutSuffix(w, ".*")
@@ -67,6 +68,7 @@ func (p *parser) setKinds(role *Role, r row) error {
 		case !isWildcard:
 			return r.errorf(`%.100q is not a kind; use kinds of [kinds], SERVICE.* or "*"`, w)
 		}
+
 		oldCount := len(role.Kinds)
 		for _, k := range p.cat.kinds {
 			if strings.HasPrefix(k.ID, service+".") {
@@ -81,6 +83,7 @@ func (p *parser) setKinds(role *Role, r row) error {
 			return r.errorf("the kinds of %s are named too often", role.ID)
 		}
 	}
+
 	slices.Sort(role.Kinds)
 	role.Kinds = slices.Clip(slices.Compact(role.Kinds))
 	return nil
@@ -93,6 +96,7 @@ func (p *parser) inclusions() error {
 	if err != nil {
 		return err
 	}
+
 	all := make([]bits, len(roles))
 	granted := 0
 	// The order guarantees that included roles are processed first.
@@ -102,6 +106,7 @@ func (p *parser) inclusions() error {
 			all[i].addAll(all[p.index[id]])
 		}
 		roles[i].Known = roles[i].Known || all[i].len() > 0
+
 		for v := range p.excluded[i].all() {
 			if all[i].has(v) {
 				return p.rowOf[i].errorf("%s must not have %s, which a role that it includes brings back", roles[i].ID, p.verbTable.names[v])
@@ -111,11 +116,13 @@ func (p *parser) inclusions() error {
 		if granted > maxGranted {
 			return p.rowOf[i].errorf("the roles grant more than %d permissions taken together", maxGranted)
 		}
+
 		roles[i].Permissions = make([]string, 0, all[i].len())
 		for v := range all[i].all() {
 			roles[i].Permissions = append(roles[i].Permissions, p.verbTable.names[v])
 		}
 	}
+
 	for _, r := range roles {
 		r.holders = newBits(len(roles))
 	}
@@ -141,6 +148,7 @@ func (p *parser) inclusionOrder() ([]int, error) {
 		visited
 	)
 	state := make([]uint8, len(roles))
+
 	var visit func(i int) error
 	// The depth of the recursion is at most the number of roles.
 	visit = func(i int) error {
@@ -162,6 +170,7 @@ func (p *parser) inclusionOrder() ([]int, error) {
 		order = append(order, i)
 		return nil
 	}
+
 	for i := range roles {
 		if state[i] == unvisited {
 			if err := visit(i); err != nil {

@@ -75,6 +75,7 @@ func newBase(c *Catalog) (*base, error) {
 	b := &base{classOf: make([]int, len(c.permissions))}
 	class := map[string]int{}
 	size := 0
+
 	// classFor returns the class number for a set of roles, creating the class if necessary. When it creates
 	// a class, it adds the length of the class's expression to size.
 	classFor := func(holders bits) int {
@@ -90,12 +91,14 @@ func newBase(c *Catalog) (*base, error) {
 		}
 		return n
 	}
+
 	var relations, names strings.Builder
 	roleClass := make([]int, len(c.roles))
 	for i, r := range c.roles {
 		relations.WriteString("\trelation " + RelationOf(r.ID) + ": " + holderTypes)
 		roleClass[i] = classFor(r.holders)
 	}
+
 	for i, holders := range c.holdersOf() {
 		b.classOf[i] = -1
 		if holders != nil {
@@ -105,12 +108,14 @@ func newBase(c *Catalog) (*base, error) {
 			return nil, fmt.Errorf("catalog: more than %d bytes of schema: too many roles and permissions that are shared in too many ways", maxBase)
 		}
 	}
+
 	for n, holders := range b.classes {
 		writeClass(&names, c, n, holders)
 	}
 	for i, r := range c.roles {
 		writeAlias(&names, r.ID, roleClass[i])
 	}
+
 	b.relations = relations.String()
 	b.names = names.String()
 	return b, nil

@@ -80,6 +80,7 @@ func (p *parser) scopes() error {
 	if p.rows[scopesSection] == nil {
 		p.addScope(&Scope{ID: servicesScope, Default: true, permissions: p.allServices()})
 	}
+
 	for _, r := range p.rows[scopesSection] {
 		scope := &Scope{ID: r.fields[0], Default: r.fields[1] == "default"}
 		words += len(r.list(2))
@@ -93,6 +94,7 @@ func (p *parser) scopes() error {
 		case !scope.Default && r.fields[1] != "-":
 			return r.errorf(`%.100q is not a flag; use "default" or "-"`, r.fields[1])
 		}
+
 		permissions, _, err := p.selectAll(r.list(2), r)
 		if err != nil {
 			return err
@@ -105,6 +107,7 @@ func (p *parser) scopes() error {
 		}
 		p.addScope(scope)
 	}
+
 	slices.SortFunc(c.scopes, func(a, b *Scope) int { return strings.Compare(a.ID, b.ID) })
 	return nil
 }

@@ -128,6 +128,7 @@ func (c *Catalog) WithService(s Service) (*Catalog, error) {
 	if s.IsEmpty() {
 		delete(services, s.Name)
 	}
+
 	declared := sectionOf(services)
 	tooMuch := func(limit int, what string) error {
 		return &ServiceError{s.Name, fmt.Sprintf("all services together can have at most %d %s; remove some", limit, what)}
@@ -135,11 +136,13 @@ func (c *Catalog) WithService(s Service) (*Catalog, error) {
 	if len(declared) > maxDeclaredBytes {
 		return nil, tooMuch(maxDeclaredBytes, "bytes of declarations")
 	}
+
 	shipped, _, _ := bytes.Cut(c.source, []byte("\n["+servicesSection+"]\n"))
 	next, err := Parse(slices.Concat(shipped, declared))
 	if err != nil {
 		return nil, err
 	}
+
 	roles := 0
 	for _, declared := range services {
 		roles += len(declared.Roles)
@@ -201,11 +204,13 @@ func (p *parser) services() error {
 	for _, r := range slices.Concat(p.rows["verbs"], p.rows["kinds"], p.rows["roles"]) {
 		taken[serviceOf(r.fields[0])] = true
 	}
+
 	for _, r := range p.rows[servicesSection] {
 		var s Service
 		if err := json.Unmarshal([]byte(r.fields[0]), &s); err != nil {
 			return r.errorf("not a service: %v", err)
 		}
+
 		service := row{entry: cmp.Or(s.Name, `""`)}
 		switch {
 		case !validWord(s.Name) || s.Name != strings.ToLower(s.Name) || isReserved(s.Name+"."):
@@ -217,6 +222,7 @@ func (p *parser) services() error {
 		case len(s.Roles) > maxServiceRoles:
 			return service.errorf("a service can have at most %d roles", maxServiceRoles)
 		}
+
 		permissions, err := p.addKinds(s)
 		if err != nil {
 			return err
@@ -254,6 +260,7 @@ func (p *parser) addKinds(s Service) (map[string]bool, error) {
 				return nil, entry.errorf("%.100q cannot be a parent; use a kind of this service, or %s", parent, strings.Join(containerKinds, ", "))
 			}
 		}
+
 		plural := cmp.Or(kind.Plural, name+"s")
 		prefix := s.Name + "." + plural
 		p.addRow("kinds", entry, id, prefix, cmp.Or(strings.Join(kind.Parents, " "), folderKind))

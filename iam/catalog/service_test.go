@@ -82,6 +82,7 @@ func TestWithService_GrantsOnlyWhatIsDeclared(t *testing.T) {
 
 func TestWithService_Rejects(t *testing.T) {
 	c := withService(t, parsed(t, Minimal.Source()), serviceNamed("other"))
+
 	kind := func(id string, k ServiceKind) Service {
 		s := serviceNamed("notes")
 		s.Kinds[id] = k
@@ -95,6 +96,7 @@ func TestWithService_Rejects(t *testing.T) {
 		s.Roles[id] = r
 		return s
 	}
+
 	manyActions := map[string]string{}
 	for i := range maxServicePermissions {
 		manyActions[fmt.Sprint("a", i)] = "none"
@@ -103,6 +105,7 @@ func TestWithService_Rejects(t *testing.T) {
 	for i := range maxServiceRoles {
 		manyRoles.Roles[fmt.Sprint("notes.r", i)] = ServiceRole{}
 	}
+
 	for _, test := range []struct {
 		service Service
 		want    string

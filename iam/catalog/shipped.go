@@ -123,6 +123,7 @@ func (c *Catalog) Update(used InUse) (*Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	keep := func(section string, fields ...string) {
 		heading := "\n[" + section + "]\n"
 		source = bytes.Replace(source, []byte(heading), []byte(heading+strings.Join(fields, "\t")+"\n"), 1)
@@ -130,15 +131,19 @@ func (c *Catalog) Update(used InUse) (*Catalog, error) {
 	isGone := func(kind string) bool {
 		return c.isDeclared(kind) || (next.kindOf[kind] == nil && !slices.Contains(used.Kinds, kind))
 	}
+
+	// tierOf collects the permissions that may have to be copied, with the tier that each copy gets.
 	tierOf := map[string]string{}
 	for _, p := range used.Permissions {
 		tierOf[p] = "apart"
 	}
+
 	for _, id := range used.Roles {
 		r := c.roleOf[id]
 		if r == nil || next.roleOf[id] != nil || c.isDeclared(id) {
 			continue
 		}
+
 		// In a row, "*" stands for all kinds and "-" for no flag.
 		kinds := "*"
 		flag := "-"
@@ -148,6 +153,7 @@ func (c *Catalog) Update(used InUse) (*Catalog, error) {
 		if r.Owner {
 			flag = "owner"
 		}
+
 		permissions := slices.DeleteFunc(slices.Clone(r.Permissions), c.isDeclared)
 		keep("roles", id, "-", kinds, flag, r.Description)
 		keep("grants", id, orDash(permissions))
@@ -155,6 +161,7 @@ func (c *Catalog) Update(used InUse) (*Catalog, error) {
 			tierOf[p] = "apart"
 		}
 	}
+
 	for _, id := range used.Kinds {
 		k := c.kindOf[id]
 		if k == nil || next.kindOf[id] != nil || c.isDeclared(id) {
@@ -165,6 +172,7 @@ func (c *Catalog) Update(used InUse) (*Catalog, error) {
 			tierOf[k.Permissions+"."+action] = tierOfRole[role]
 		}
 	}
+
 	for _, p := range slices.Sorted(maps.Keys(tierOf)) {
 		if c.HasPermission(p) && !next.HasPermission(p) && !c.isDeclared(p) {
 			words := strings.Split(p, ".")

@@ -50,6 +50,7 @@ func splitSections(source []byte) (map[string][]row, error) {
 		lineNumber++
 		r := row{line: lineNumber}
 		line = strings.TrimRight(line, "\r\n")
+
 		name, isHead := strings.CutPrefix(line, "[")
 		switch {
 		case lineNumber == 1:
@@ -78,6 +79,7 @@ func splitSections(source []byte) (map[string][]row, error) {
 			rows[section] = append(rows[section], r)
 		}
 	}
+
 	for _, name := range []string{"grants", "kinds", "roles", "verbs"} {
 		if rows[name] == nil {
 			return nil, fmt.Errorf("catalog: the section [%s] is missing", name)

@@ -39,6 +39,7 @@ func newVerbs(rows []row) (*verbs, error) {
 		if !known {
 			return nil, r.errorf("%.100q is not a tier; the tiers are audit, read, edit, admin, apart", r.fields[2])
 		}
+
 		for _, action := range r.list(3) {
 			p := r.fields[0] + "." + r.fields[1] + "." + action
 			_, twice := tierOf[p]
@@ -53,11 +54,13 @@ func newVerbs(rows []row) (*verbs, error) {
 			tierOf[p] = t
 		}
 	}
+
 	v := &verbs{index: make(map[string]int, len(tierOf)), byAction: map[string][]int{}}
 	for p := range tierOf {
 		v.names = append(v.names, p)
 	}
 	slices.Sort(v.names)
+
 	for i, p := range v.names {
 		v.index[p] = i
 		v.tiers = append(v.tiers, tierOf[p])
@@ -103,6 +106,7 @@ func (v *verbs) eachSelected(selector string, isExclusion bool, f func(int)) (fo
 		t, known := tiers[level]
 		return known && t != apart && v.eachUpToTier(scope, t, f)
 	}
+
 	if !strings.Contains(selector, "*") {
 		i, found := v.index[selector]
 		if found {
@@ -124,12 +128,14 @@ func (v *verbs) eachSelected(selector string, isExclusion bool, f func(int)) (fo
 		scope = strings.TrimPrefix(scope+"."+w, ".")
 	}
 	from, to := v.rangeOf(scope)
+
 	take := func(i int) {
 		if isExclusion || v.tiers[i] != apart {
 			f(i)
 			found = true
 		}
 	}
+
 	if words[2] == "*" {
 		for i := from; i < to; i++ {
 			take(i)

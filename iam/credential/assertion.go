@@ -74,6 +74,7 @@ func VerifyAssertion(text string, now time.Time, audiences []string,
 	if strings.ContainsAny(text, "\r\n") {
 		return Assertion{}, reject("jwt", "The JWT is malformed")
 	}
+
 	var a Assertion
 	var rejection error // set by the key function below
 	var claims assertionClaims
@@ -91,6 +92,7 @@ func VerifyAssertion(text string, now time.Time, audiences []string,
 	case err != nil:
 		return Assertion{}, reject("signature", "The JWT is not signed by the key that its header names")
 	}
+
 	if err := claims.validate(a.AccountID, now, audiences); err != nil {
 		return Assertion{}, err
 	}

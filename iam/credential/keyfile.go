@@ -78,6 +78,7 @@ func ParseKeyFile(text []byte) (*KeyFile, error) {
 	if json.Unmarshal(text, &raw) != nil {
 		return nil, keyFileError("invalid JSON")
 	}
+
 	f := &KeyFile{
 		ID:               raw.ID,
 		ServiceAccountID: raw.ServiceAccountID,
@@ -95,10 +96,12 @@ func ParseKeyFile(text []byte) (*KeyFile, error) {
 		}
 		f.CreatedAt = at
 	}
+
 	private, err := parsePrivateKey(f.PrivateKey)
 	if err != nil {
 		return nil, keyFileError("'private_key': %v", err)
 	}
+
 	if f.PublicKey == "" {
 		return f, nil
 	}

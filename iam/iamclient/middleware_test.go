@@ -26,6 +26,7 @@ func TestMiddleware_AdmitsOnlyWhatIsAllowed(t *testing.T) {
 	owner := "Bearer " + harness.Must(w.tokens.current(ctx))
 	apiKey := harness.Must(iamv1.NewApiKeyServiceClient(w.Conn()).Create(ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: ann})).GetSecret()
 	folder := w.created.GetFolderId()
+
 	allow := func(ctx context.Context, caller *Caller, folder string) (bool, error) {
 		if CallerFromContext(ctx) != caller {
 			t.Error("the context lacks the caller")
@@ -45,6 +46,7 @@ func TestMiddleware_AdmitsOnlyWhatIsAllowed(t *testing.T) {
 	service := health.NewServer()
 	service.SetServingStatus(folder, healthpb.HealthCheckResponse_SERVING)
 	healthpb.RegisterHealthServer(server, service)
+
 	listener := harness.Listen(t)
 	go func() { _ = server.Serve(listener) }() // Stop ends it
 	defer server.Stop()
@@ -58,6 +60,7 @@ func TestMiddleware_AdmitsOnlyWhatIsAllowed(t *testing.T) {
 		r.Header = http.Header{"Authorization": {header}, "Folder": {folder}}
 		response := httptest.NewRecorder()
 		handler.ServeHTTP(response, r)
+
 		ctx := metadata.AppendToOutgoingContext(ctx, "authorization", header)
 		request := &healthpb.HealthCheckRequest{Service: folder}
 		_, unaryErr := remote.Check(ctx, request)
@@ -66,12 +69,14 @@ func TestMiddleware_AdmitsOnlyWhatIsAllowed(t *testing.T) {
 			t.Errorf("%s: got %d, %v and %v, want %d and %v", name, response.Code, unaryErr, streamErr, wantStatus, wantCode)
 		}
 	}
+
 	expect("allowed", owner, folder, http.StatusOK, codes.OK)
 	expect("denied", "Bearer "+token, folder, http.StatusForbidden, codes.PermissionDenied)
 	expect("a malformed ID", owner, "a b#", http.StatusBadRequest, codes.InvalidArgument)
 	for _, header := range []string{"", "Bearer t1.x.y", "Api-Key " + apiKey, "Bearer " + apiKey} {
 		expect("the header "+header, header, folder, http.StatusUnauthorized, codes.Unauthenticated)
 	}
+
 	_, authorizeErr := w.caller(token).Authorize(ctx, "resource-manager.folders.get", Folder("\xff"))
 	_, checkErr := w.caller(token).Check(ctx, client.Check{Object: tuple.Object{Type: plan.Type, ID: "\xff"}, Permission: "view"})
 	for _, err := range []error{authorizeErr, checkErr} {
@@ -79,10 +84,12 @@ func TestMiddleware_AdmitsOnlyWhatIsAllowed(t *testing.T) {
 			t.Errorf("an ID that is not UTF-8: got %v from %v, want InvalidArgument", got, err)
 		}
 	}
+
 	_, err := remote.List(metadata.AppendToOutgoingContext(ctx, "authorization", owner), &healthpb.HealthListRequest{})
 	if status.Code(err) != codes.PermissionDenied {
 		t.Errorf("a method without a rule: got %v, want PermissionDenied", err)
 	}
+
 	w.setScopes("write")
 	expect("a service without the scope check", owner, folder, http.StatusServiceUnavailable, codes.Unavailable)
 }

@@ -74,6 +74,7 @@ func (s *tokenSource) close() {
 func (s *tokenSource) current(ctx context.Context) (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	now := s.now()
 	if s.token != "" && !now.Before(s.expiresAt) {
 		// Renew now. renewAt may still be in the future, because the monotonic clock stops while a machine is
@@ -81,11 +82,14 @@ func (s *tokenSource) current(ctx context.Context) (string, error) {
 		s.token = ""
 		s.renewAt = now
 	}
+
 	if !s.isRenewing && !now.Before(s.renewAt) {
 		s.isRenewing = true
 		s.renewed = make(chan struct{})
 		go s.renew()
 	}
+
+	// Wait for the renewal only if there is no valid token.
 	for s.token == "" && s.isRenewing && ctx.Err() == nil {
 		renewed := s.renewed
 		s.mu.Unlock()
@@ -95,6 +99,7 @@ func (s *tokenSource) current(ctx context.Context) (string, error) {
 		}
 		s.mu.Lock()
 	}
+
 	switch {
 	case s.token != "":
 		return s.token, nil

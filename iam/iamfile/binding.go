@@ -41,6 +41,7 @@ func (p *planner) resolveSubject(ctx context.Context, node *Node, ref Reference)
 	who := Subject{Type: typ}
 	organization := node.enclosing(Organization)
 	qualifier, localName, qualified := strings.Cut(name, "/")
+
 	switch typ {
 	case "userAccount":
 		who.Node = p.find(ctx, organization, User, name)
@@ -65,6 +66,7 @@ func (p *planner) resolveSubject(ctx context.Context, node *Node, ref Reference)
 		p.errorAt(ref.Position, "%q: expected userAccount:LOGIN, federatedUser:FEDERATION/NAME, serviceAccount:NAME, group:NAME or system:allUsers", ref.Text)
 		return who, false
 	}
+
 	if who.Node == nil {
 		hint := ""
 		if typ == "serviceAccount" && !qualified {
@@ -132,6 +134,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	if len(d.Bindings)+len(d.Authoritative) == 0 && !d.AllAuthoritative {
 		return nil
 	}
+
 	hasPassed := func(expiresAt int64) bool { return expiresAt != 0 && expiresAt <= p.Now }
 	// Both maps hold each binding's ExpiresAt, indexed by binding key.
 	existing, declared := map[string]int64{}, map[string]int64{}
@@ -154,6 +157,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 		if b.ExpiresAt != 0 && p.isOwnerRole(role) {
 			p.errorAt(b.Subject.Position, "the owners' role %s cannot expire", role)
 		}
+
 		g := Grant{role, who, b.ExpiresAt}
 		if first, isRepeated := declared[g.key()]; isRepeated {
 			if first != g.ExpiresAt {
@@ -162,6 +166,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 			continue
 		}
 		declared[g.key()] = g.ExpiresAt
+
 		old, exists := existing[g.key()]
 		isUnchanged := exists && !hasPassed(old) && (g.ExpiresAt == 0 || g.ExpiresAt == old)
 		if !isUnchanged && !hasPassed(g.ExpiresAt) {
@@ -176,6 +181,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 			authoritative[role.RoleID()] = true
 		}
 	}
+
 	p.recordOwners(ctx, n, grant)
 	for _, g := range current {
 		expiresAt, isDeclared := declared[g.key()]

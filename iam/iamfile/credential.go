@@ -96,10 +96,12 @@ func (p *planner) changeCredentials(ctx context.Context, n *Node) []*Step {
 	if n.Declared.Credentials == nil {
 		return nil
 	}
+
 	existing := map[string]*Credential{}
 	for _, c := range p.credentials(ctx, n) {
 		existing[c.textIn(n)] = c
 	}
+
 	want := map[string]bool{}
 	var steps []*Step
 	for _, m := range n.Declared.Credentials {

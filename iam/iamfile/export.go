@@ -27,6 +27,7 @@ func Export(ctx context.Context, server Server, c *catalog.Catalog, ids []string
 		}
 	}
 	found = slices.DeleteFunc(slices.Clone(found), func(n *Node) bool { return len(ids) > 0 && !slices.Contains(ids, n.ID) })
+
 	for _, n := range found {
 		w.load(ctx, n)
 	}
@@ -38,6 +39,7 @@ func Export(ctx context.Context, server Server, c *catalog.Catalog, ids []string
 	case len(w.denied) > 0:
 		return nil, nil, w.denied
 	}
+
 	out := bytes.NewBufferString(header)
 	e := yaml.NewEncoder(out)
 	e.SetIndent(2)
@@ -103,6 +105,7 @@ func (e *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
 	for _, f := range n.Kind.Fields {
 		addEntry(out, f.Name, fieldNode(n.Current[f.Name]))
 	}
+
 	if n.Kind == Account {
 		var texts []string
 		for _, c := range e.credentials(ctx, n) {
@@ -110,9 +113,11 @@ func (e *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
 		}
 		addEntry(out, "federated_credentials", list(slices.Sorted(slices.Values(texts))))
 	}
+
 	if n.Kind == Federation {
 		e.addGroupMapping(ctx, out, n)
 	}
+
 	if n.Kind == Group {
 		var names []string
 		for _, who := range e.unmappedMembers(ctx, n) {
@@ -124,6 +129,7 @@ func (e *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
 		}
 		addEntry(out, "members", list(slices.Sorted(slices.Values(names))))
 	}
+
 	if n.Kind.HasBindings {
 		granted := e.bindingsSection(ctx, n)
 		addEntry(out, "bindings", granted)
@@ -133,6 +139,7 @@ func (e *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
 			addEntry(out, "authoritative_roles", list([]string{iam.CloudOwner}))
 		}
 	}
+
 	for _, k := range n.Kind.Children {
 		addEntry(out, k.Section, e.section(ctx, k, e.children(ctx, n, k)))
 	}

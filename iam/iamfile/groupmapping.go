@@ -101,6 +101,7 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 	if d.GroupMapping == nil && d.MappingDisabled == nil {
 		return nil
 	}
+
 	current := p.groupMapping(ctx, n)
 	c := &MappingChange{Create: current == nil}
 	if current == nil {
@@ -139,6 +140,7 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 			c.Remove = append(c.Remove, m)
 		}
 	}
+
 	c.affected = slices.Concat(c.affected, c.Add, c.Remove)
 	if len(c.affected) == 0 && !c.Enable && !c.Disable {
 		return nil

@@ -129,6 +129,7 @@ func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
 		}
 		return all
 	}
+
 	p.keys(n, func(key, value *yaml.Node) {
 		d := &Declaration{
 			Kind:     k,
@@ -137,6 +138,7 @@ func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
 			Fields:   Fields{},
 			Children: map[*Kind][]*Declaration{},
 		}
+
 		if len(d.Path) != parts {
 			forms := []string{"NAME", "ORGANIZATION/NAME", "ORGANIZATION/CLOUD/NAME"}
 			p.errorAt(key.Line, "%q: write the name of the %s here as %s", key.Value, k.Noun, forms[parts-1])
@@ -151,6 +153,7 @@ func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
 				return
 			}
 		}
+
 		p.keys(value, func(key, value *yaml.Node) { p.field(d, key, value) })
 		p.checkFields(d)
 		all = append(all, d)
@@ -185,6 +188,7 @@ func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 		p.errorAt(key.Line, `%s has no value; give one, write "", [] or {} to empty it, or delete the line to leave it as it is`, key.Value)
 		return
 	}
+
 	if f, ok := d.Kind.field(key.Value); ok {
 		p.value(d, f, value)
 		return
@@ -195,6 +199,7 @@ func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 			return
 		}
 	}
+
 	switch {
 	case key.Value == "members" && d.Kind == Group:
 		d.Members = p.list(value)
@@ -327,6 +332,7 @@ func (p *parser) checkFields(d *Declaration) {
 	if err := iam.CheckAbout(text, labels); err != nil {
 		p.errorAt(d.Line, "%s %s: %v", d.Kind.Noun, d.Name(), err)
 	}
+
 	limits, _ := d.Fields["quotas"].(map[string]string)
 	for _, id := range sortedKeys(limits) {
 		var limit *int64
@@ -339,6 +345,7 @@ func (p *parser) checkFields(d *Declaration) {
 			p.errorAt(d.Line, "%s %s: quota %s: %v", d.Kind.Noun, d.Name(), id, err)
 		}
 	}
+
 	if text, _ := d.Fields["max_login_age"].(string); text != "" {
 		age, err := time.ParseDuration(text)
 		if err != nil || age < 10*time.Minute || age > 12*time.Hour {
@@ -346,6 +353,7 @@ func (p *parser) checkFields(d *Declaration) {
 		}
 		d.Fields["max_login_age"] = age.String()
 	}
+
 	if expiry, given := d.Fields["expires_at"].(string); expiry == "never" {
 		d.Fields["expires_at"] = ""
 	} else if given {

@@ -31,6 +31,7 @@ func (p *planner) missing(ctx context.Context) (MissingPermissions, error) {
 			seen[requirement{Operator, s.Node}] = true
 			continue
 		}
+
 		for _, needed := range s.requirements(p.Catalog) {
 			if p.Catalog.HasPermission(needed.name) && !p.serverCatalog.HasPermission(needed.name) {
 				// This plan adds the permission to the catalog, so the server cannot check it yet.
@@ -41,6 +42,7 @@ func (p *planner) missing(ctx context.Context) (MissingPermissions, error) {
 				continue
 			}
 			seen[needed] = true
+
 			ok, err := allows(ctx, p.server, known, needed)
 			if err != nil {
 				return nil, err
@@ -101,6 +103,7 @@ func (s *Step) requirements(c *catalog.Catalog) []requirement {
 	if n.Kind.OnParent {
 		checkedNode = n.Parent
 	}
+
 	switch s.Action {
 	case Create:
 		all := []requirement{{n.Kind.Create, n.Parent}}

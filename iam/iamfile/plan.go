@@ -90,11 +90,13 @@ func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options
 		owners:        map[*Node]map[string]bool{},
 		granted:       map[*Node]map[*Node]bool{},
 	}
+
 	serviceRemovals := p.changeServices(ctx, files)
 	if len(p.errs) > 0 {
 		// Stop here, because every reference to an invalid service would cause another error.
 		return nil, p.problem(ctx)
 	}
+
 	// Declarations with shorter paths come first, because they may be the parents of the others.
 	slices.SortStableFunc(files, func(a, b *Declaration) int { return cmp.Compare(len(a.Path), len(b.Path)) })
 	for _, d := range files {
@@ -105,6 +107,7 @@ func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options
 			p.declare(ctx, parent, d)
 		}
 	}
+
 	// These steps can refer to any node, so they come after all nodes have been created.
 	var lateSteps []*Step
 	for _, n := range p.declared {
@@ -116,6 +119,7 @@ func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options
 	for _, n := range p.declared {
 		lateSteps = append(lateSteps, p.changeBindings(ctx, n)...)
 	}
+
 	p.Steps = append(p.Steps, lateSteps...)
 	p.prune(ctx)
 	p.Steps = append(p.Steps, serviceRemovals...)
@@ -202,6 +206,7 @@ func (p *planner) change(ctx context.Context, n *Node) {
 	}
 	p.checkRole(n)
 	p.checkAccount(ctx, n)
+
 	if n.ID == "" {
 		for _, f := range n.Kind.Fields {
 			if f.Required && len(items(n.Declared.Fields[f.Name])) == 0 {
@@ -211,6 +216,7 @@ func (p *planner) change(ctx context.Context, n *Node) {
 		p.Steps = append(p.Steps, &Step{Action: Create, Node: n})
 		return
 	}
+
 	s := &Step{Action: Update, Node: n}
 	for _, f := range n.Kind.Fields {
 		next, set := n.Declared.Fields[f.Name]
@@ -266,12 +272,14 @@ func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
 	if n.Declared.Members == nil {
 		return nil
 	}
+
 	isMember := map[string]bool{}
 	want := map[string]bool{}
 	current := p.unmappedMembers(ctx, n)
 	for _, who := range current {
 		isMember[who.key()] = true
 	}
+
 	var add, remove []Subject
 	for _, m := range n.Declared.Members {
 		who, ok := p.resolveSubject(ctx, n, m)
@@ -286,6 +294,7 @@ func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
 		}
 		want[who.key()] = true
 	}
+
 	for _, who := range current {
 		if want[who.key()] {
 			continue
@@ -300,6 +309,7 @@ func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
 			remove = append(remove, who)
 		}
 	}
+
 	return splitIntoSteps(n, Members, add, remove, func(s *Step) (*[]Subject, *[]Subject) { return &s.AddMembers, &s.RemoveMembers })
 }
 

@@ -98,6 +98,7 @@ func (p *planner) allowDeletion(ctx context.Context, n *Node) bool {
 		p.errorAt(first, "--prune would delete %s, which this line needs; declare it", n)
 		return false
 	}
+
 	gone := p.subjectsIn(ctx, n)
 	switch {
 	case gone[p.Caller.String()], n.Kind == Group && slices.ContainsFunc(p.members(ctx, n), p.isCaller):

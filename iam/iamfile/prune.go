@@ -15,6 +15,7 @@ func (p *planner) prune(ctx context.Context) {
 			hasDeclaredDescendant[above] = true
 		}
 	}
+
 	var unlisted []*Node
 	for _, n := range p.declared {
 		for _, k := range n.Kind.Children {
@@ -28,10 +29,12 @@ func (p *planner) prune(ctx context.Context) {
 			}
 		}
 	}
+
 	if !p.Prune {
 		p.Unlisted += len(unlisted)
 		return
 	}
+
 	// Delete children before their parents. Delete roles last, because a role cannot be deleted while
 	// it is granted.
 	slices.SortStableFunc(unlisted, func(a, b *Node) int { return deletionRank(a) - deletionRank(b) })

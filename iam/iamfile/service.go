@@ -57,6 +57,7 @@ func (p *planner) changeService(ctx context.Context, n *Node) (removals []*Step)
 		// The service does not exist, and the file declares nothing in it.
 		return nil
 	}
+
 	// The server replaces a service as a whole. Plan a step for each kind and role as usual, and then merge
 	// those steps into one.
 	first := len(p.Steps)
@@ -77,6 +78,7 @@ func (p *planner) changeService(ctx context.Context, n *Node) (removals []*Step)
 		}
 		kept = append(kept, entry)
 	}
+
 	changes := slices.Clone(p.Steps[first:])
 	p.Steps = p.Steps[:first]
 	if len(kept) == 0 {
@@ -98,6 +100,7 @@ func (p *planner) changeService(ctx context.Context, n *Node) (removals []*Step)
 		p.Steps = append(p.Steps, step)
 		p.Catalog = next
 	}
+
 	if len(deletions) == 0 {
 		return nil
 	}

@@ -64,6 +64,7 @@ func TestNewPlan_Services(t *testing.T) {
 			if len(errs) > 0 {
 				t.Fatalf("got the errors %v, want a valid file", errs)
 			}
+
 			plan, err := NewPlan(t.Context(), acme{c.lacks}, declarations, Options{Catalog: notes, Caller: user("ann"), Prune: c.prune})
 			var got []string
 			if err != nil {
@@ -73,6 +74,7 @@ func TestNewPlan_Services(t *testing.T) {
 					got = append(got, strings.Join(s.Lines(), "; "))
 				}
 			}
+
 			if diff := cmp.Diff(c.want, got); diff != "" {
 				t.Errorf("plan (-want +got):\n%s", diff)
 			}

@@ -68,6 +68,7 @@ const maxDeltas = 1000
 func (s *Step) Lines() []string {
 	var out []string
 	line := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
+
 	switch s.Action {
 	case Create:
 		line("create %s", s.Node)

@@ -54,6 +54,7 @@ func (v *Verifier) Redeem(ctx context.Context, issuer string, client Client, cod
 	if code.Issuer != issuer && (code.Issuer != "" || m.SendsIssuer) {
 		return "", "", fmt.Errorf("the code is from issuer %q, expected %q", code.Issuer, issuer)
 	}
+
 	config := oauth2.Config{
 		ClientID:     client.ID,
 		ClientSecret: client.Secret,
@@ -64,12 +65,14 @@ func (v *Verifier) Redeem(ctx context.Context, issuer string, client Client, cod
 	if client.Secret != "" && (m.AuthMethods == nil || slices.Contains(m.AuthMethods, "client_secret_basic")) {
 		config.Endpoint.AuthStyle = oauth2.AuthStyleInHeader
 	}
+
 	// Do not follow redirects, which would send the secret and the code to another address.
 	direct := *v.keys.client
 	direct.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	suspended := work.Suspend(ctx)
 	token, err := config.Exchange(context.WithValue(ctx, oauth2.HTTPClient, &direct), code.Value, oauth2.VerifierOption(code.Verifier))
 	suspended.Resume(ctx)
+
 	// The library's error quotes the response body, which may echo the secret.
 	var rejected *oauth2.RetrieveError
 	if errors.As(err, &rejected) {
@@ -78,6 +81,7 @@ func (v *Verifier) Redeem(ctx context.Context, issuer string, client Client, cod
 	if err != nil {
 		return "", "", fmt.Errorf("token endpoint of issuer %s: %w", issuer, err)
 	}
+
 	idToken, _ = token.Extra("id_token").(string)
 	return idToken, token.AccessToken, nil
 }

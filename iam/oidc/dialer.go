@@ -36,6 +36,7 @@ func newClient(allowed []string, isTrusted bool) *http.Client {
 		},
 	}
 	unrestricted := &net.Dialer{Timeout: fetchTimeout}
+
 	return &http.Client{
 		Timeout: fetchTimeout,
 		Transport: &http.Transport{

@@ -58,6 +58,7 @@ func discover(ctx context.Context, client *http.Client, check func(*http.Request
 // if the check function accepts it. A non-empty accessToken is sent as a bearer token.
 func getJSON(ctx context.Context, client *http.Client, check func(*http.Request) error, url, accessToken string, out any) error {
 	defer work.Suspend(ctx).Resume(ctx)
+
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
@@ -69,6 +70,7 @@ func getJSON(ctx context.Context, client *http.Client, check func(*http.Request)
 	if accessToken != "" {
 		r.Header.Set("Authorization", "Bearer "+accessToken)
 	}
+
 	reply, err := client.Do(r)
 	if err != nil {
 		return err
@@ -77,6 +79,7 @@ func getJSON(ctx context.Context, client *http.Client, check func(*http.Request)
 	if reply.StatusCode != http.StatusOK {
 		return fmt.Errorf("GET %s: %s", r.URL.Redacted(), reply.Status)
 	}
+
 	data, err := io.ReadAll(io.LimitReader(reply.Body, maxReply+1))
 	if err != nil {
 		return fmt.Errorf("GET %s: %w", r.URL.Redacted(), err)

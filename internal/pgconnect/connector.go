@@ -186,6 +186,8 @@ func (c *Connector) connect(ctx context.Context, onNotice pgconn.NoticeHandler, 
 	c.mu.Lock()
 	last, wasSuspect, generation := slices.Index(servers, c.server), c.isSuspect, c.generation
 	c.mu.Unlock()
+
+	// Begin with the most recently used server, or try it last if it is suspect.
 	switch {
 	case last < 0:
 	case wasSuspect:
@@ -203,6 +205,7 @@ func (c *Connector) connect(ctx context.Context, onNotice pgconn.NoticeHandler, 
 			failures = append(failures, err)
 			continue
 		}
+
 		started := ""
 		if c.config.HasPool {
 			started = startTime(ctx, conn, config.ConnectTimeout)
@@ -211,6 +214,7 @@ func (c *Connector) connect(ctx context.Context, onNotice pgconn.NoticeHandler, 
 			failures = append(failures, fmt.Errorf("%s has not answered the first statement: %w", s.host, io.ErrUnexpectedEOF))
 			continue
 		}
+
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.started = started

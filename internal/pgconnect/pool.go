@@ -174,9 +174,11 @@ func (p *Pool) dispatchLocked() {
 		}
 		return true
 	})
+
 	if p.isClosed {
 		p.failWaitingLocked(errClosed)
 	}
+
 	p.waiting = slices.DeleteFunc(p.waiting, func(w *waiter) bool {
 		if len(p.idle) == 0 || p.isSearching || (w.lane == p.Slow && p.Slow.lent >= max(1, p.openLocked()/2)) {
 			return false

@@ -58,6 +58,7 @@ func (c *Config) parse(text string) (parsedURL, error) {
 	if strings.Contains(beforeQuery, "=") {
 		return parsedURL{}, errors.New("the URL has a parameter that does not follow a ?; " + urlForm)
 	}
+
 	parameters, queryErr := url.ParseQuery(strings.ReplaceAll(query, ";", "%3B"))
 	config, err := pgx.ParseConfig(text)
 	if err != nil || queryErr != nil {
@@ -65,6 +66,7 @@ func (c *Config) parse(text string) (parsedURL, error) {
 		// malformed.
 		return parsedURL{}, errors.New("the URL is invalid or names a file that cannot be read; " + urlForm)
 	}
+
 	if err := c.checkParameters(parameters); err != nil {
 		return parsedURL{}, err
 	}
@@ -74,6 +76,7 @@ func (c *Config) parse(text string) (parsedURL, error) {
 	if err := checkTLSFiles(parameters, config); err != nil {
 		return parsedURL{}, err
 	}
+
 	size, err := c.poolSize(parameters)
 	delete(config.RuntimeParams, "pool_max_conns")
 	if c.Schema != "" {

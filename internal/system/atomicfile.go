@@ -19,6 +19,7 @@ func WriteFileAtomic(name, predecessor string, data []byte, modTime time.Time) e
 		return err
 	}
 	InheritPermissions(f, predecessor)
+
 	_, err = f.Write(data)
 	if err == nil && !modTime.IsZero() {
 		err = os.Chtimes(f.Name(), modTime, modTime)
@@ -31,6 +32,7 @@ func WriteFileAtomic(name, predecessor string, data []byte, modTime time.Time) e
 		_ = os.Remove(f.Name())
 		return err
 	}
+
 	return SyncDir(filepath.Dir(name))
 }
 

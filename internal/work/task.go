@@ -362,6 +362,7 @@ func (t *Task) pause(ctx context.Context, allowance time.Duration, rule cheapOnl
 	if t == nil {
 		return nil
 	}
+
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
@@ -372,11 +373,13 @@ func (t *Task) pause(ctx context.Context, allowance time.Duration, rule cheapOnl
 	case t.state == suspended:
 		t.run(ctx, t.scheduler.now())
 	}
+
 	now := t.readClock()
 	if t.firstPause == 0 {
 		t.firstPause = now
 		t.ranBeforePause = t.ran
 	}
+
 	ran := t.ran - t.ranBeforePause
 	switch {
 	case !t.hasLongSlot() && ran < allowance:

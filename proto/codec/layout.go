@@ -67,6 +67,7 @@ func (l *layout) isPlain(b []byte) bool {
 		if int(number) >= len(l.fields) || kind == protowire.StartGroupType {
 			return false
 		}
+
 		f, rest := &l.fields[number], b[n:]
 		if f.kind == otherField {
 			n = protowire.ConsumeFieldValue(number, kind, rest)
@@ -76,6 +77,7 @@ func (l *layout) isPlain(b []byte) bool {
 			b = rest[n:]
 			continue
 		}
+
 		if kind != protowire.BytesType {
 			return false
 		}
@@ -90,6 +92,7 @@ func (l *layout) isPlain(b []byte) bool {
 			}
 			b = rest[n:]
 		}
+
 		if (f.kind == stringField && !utf8.Valid(value)) || (f.kind == messageField && !f.message.isPlain(value)) {
 			return false
 		}

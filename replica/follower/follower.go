@@ -209,15 +209,18 @@ func (f *Follower) run(ctx context.Context) {
 		if errors.Is(err, errLostChanges) {
 			f.lost.Add(1)
 		}
+
 		f.publish(nil, err, !s.wasReady || ctx.Err() != nil)
 		s.discard()
 		if ctx.Err() != nil {
 			return
 		}
+
 		if s.wasReady || err.Error() != logged {
 			f.config.Log.Error("the tenant has no replica; retrying", "err", err)
 			logged = err.Error()
 		}
+
 		switch {
 		case errors.Is(err, ErrTooLarge):
 			backoff = maxBackoff
@@ -226,6 +229,7 @@ func (f *Follower) run(ctx context.Context) {
 		case errors.As(err, new(*client.Error)):
 			backoff = min(backoff, maxRejectionBackoff)
 		}
+
 		// Add jitter, so that followers do not all reconnect at the same time.
 		timer := time.NewTimer(backoff/2 + rand.N(backoff))
 		select {

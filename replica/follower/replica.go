@@ -205,9 +205,11 @@ func (c *Replica) await(ctx context.Context, done <-chan struct{}, isReached fun
 	if isReached() {
 		return nil
 	}
+
 	defer work.Suspend(ctx).Resume(ctx)
 	staleness := time.NewTimer(0)
 	defer staleness.Stop()
+
 	for {
 		applied := *c.applied.Load()
 		if isReached() {
@@ -220,6 +222,7 @@ func (c *Replica) await(ctx context.Context, done <-chan struct{}, isReached fun
 		if isCutOff {
 			return commitlog.ErrNoCluster
 		}
+
 		staleness.Reset(c.follower.config.MaxStaleness - c.LastContact())
 		select {
 		case <-applied:

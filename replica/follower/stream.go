@@ -79,11 +79,13 @@ func (s *stream) handle(part *client.ReplicateMessage) error {
 			return err
 		}
 	}
+
 	f, c := s.follower, s.data
 	if c == nil {
 		// The server is busy and has not begun to send the snapshot.
 		return nil
 	}
+
 	if err := s.apply(part); err != nil {
 		return err
 	}
@@ -92,6 +94,7 @@ func (s *stream) handle(part *client.ReplicateMessage) error {
 			return errors.Join(errLostChanges, err)
 		}
 	}
+
 	if part.Token != "" {
 		c.token.Store(&part.Token)
 	}
@@ -101,6 +104,7 @@ func (s *stream) handle(part *client.ReplicateMessage) error {
 	if err := s.measure(); err != nil || c.fresh.Load() == nil {
 		return err
 	}
+
 	switch isUsed := f.Replica() == c; {
 	case s.rejected != nil:
 		f.publish(nil, s.rejected, true)

@@ -67,6 +67,7 @@ func Code(s *schema.Schema, c Config) (string, error) {
 	if err := c.Validate(); err != nil {
 		return "", err
 	}
+
 	names := newScope(c.Language)
 	functions := names.templateFunctions()
 	functions["paramType"] = paramTypes[c.Language].of
@@ -74,11 +75,13 @@ func Code(s *schema.Schema, c Config) (string, error) {
 	u := &unions{language: c.Language, large: map[string]largeUnion{}}
 	functions["union"] = u.of
 	functions["largeUnions"] = func() map[string]largeUnion { return u.large }
+
 	file := string(c.Language) + ".tmpl"
 	t, err := template.New(file).Funcs(functions).ParseFS(templates, "templates/"+file)
 	if err != nil {
 		return "", fmt.Errorf("parse template: %w", err)
 	}
+
 	var text strings.Builder
 	if err := t.Execute(&text, newModel(s, c)); err != nil {
 		return "", fmt.Errorf("execute template: %w", err)
@@ -86,6 +89,7 @@ func Code(s *schema.Schema, c Config) (string, error) {
 	if names.collision != nil {
 		return "", names.collision
 	}
+
 	if c.Language != Go {
 		return text.String(), nil
 	}

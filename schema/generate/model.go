@@ -72,6 +72,7 @@ func newModel(s *schema.Schema, c Config) *model {
 		plain[subjectKind{Type: d.Name}] = true
 		subjectsOfType[d.Name] = kindSet{{Type: d.Name}: true}
 	}
+
 	holders := findHolders(s)
 	for _, r := range holders.relations {
 		m.HasRelations = m.HasRelations || !s.IsPrivate(r)
@@ -81,6 +82,7 @@ func newModel(s *schema.Schema, c Config) *model {
 			m.HasExpiringTuples = m.HasExpiringTuples || t.Expiration
 		}
 	}
+
 	for _, d := range s.Definitions {
 		t := objectType{Name: d.Name, Subjects: subjectsOfType[d.Name].sorted()}
 		for _, r := range d.Relations {
@@ -99,6 +101,7 @@ func newModel(s *schema.Schema, c Config) *model {
 		m.Types = append(m.Types, t)
 	}
 	slices.SortFunc(m.Types, func(a, b objectType) int { return strings.Compare(a.Name, b.Name) })
+
 	m.addCaveats(s.Caveats)
 	return m
 }
@@ -123,6 +126,7 @@ func newRelation(typ string, r *schema.Relation, holders kindSet) relation {
 	if r.IsPermission() {
 		result.Kind = "permission"
 	}
+
 	type traits struct {
 		caveat     string
 		isExpiring bool
@@ -135,6 +139,7 @@ func newRelation(typ string, r *schema.Relation, holders kindSet) relation {
 		}
 		subjects[key][kindOf(t)] = true
 	}
+
 	for key, kinds := range subjects {
 		parts := []string{typ, r.Name}
 		if key.caveat != "" {
@@ -146,6 +151,7 @@ func newRelation(typ string, r *schema.Relation, holders kindSet) relation {
 		form := tupleForm{Name: nameOf(append(parts, "Tuple")...), Caveat: key.caveat, IsExpiring: key.isExpiring, Subjects: kinds.sorted()}
 		result.Tuples = append(result.Tuples, form)
 	}
+
 	// If two forms have the same caveat, the expiring form has the longer name, and so sorts last.
 	slices.SortFunc(result.Tuples, func(a, b tupleForm) int { return cmp.Or(strings.Compare(a.Caveat, b.Caveat), len(a.Name)-len(b.Name)) })
 	return result

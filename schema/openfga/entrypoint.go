@@ -82,6 +82,7 @@ func (s *entrySearch) findInLeaf(r *relation, u *openfgav1.Userset) bool {
 	}
 	r.visit = r.owner.visit
 	r.hasEntry = false
+
 	switch u.GetUserset().(type) {
 	case *openfgav1.Userset_ComputedUserset:
 		return s.enter(r.owner.relations[u.GetComputedUserset().GetRelation()])
@@ -95,6 +96,7 @@ func (s *entrySearch) findInLeaf(r *relation, u *openfgav1.Userset) bool {
 		}
 		return false
 	}
+
 	// The leaf stands for r's own tuples.
 	for _, accepted := range r.subjects {
 		s.steps++

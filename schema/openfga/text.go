@@ -76,6 +76,7 @@ func translate(pacer *pace.Pacer, m *openfgav1.AuthorizationModel) (*schema.Sche
 	if err != nil {
 		return nil, err
 	}
+
 	s := &schema.Schema{Uses: []schema.Use{{Flag: "openfga"}}}
 	for _, t := range types {
 		d := &schema.Definition{Name: t.name}
@@ -89,6 +90,7 @@ func translate(pacer *pace.Pacer, m *openfgav1.AuthorizationModel) (*schema.Sche
 		s.Definitions = append(s.Definitions, d)
 		s.Order = append(s.Order, d)
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(m.GetConditions())) {
 		c, err := caveat(name, m.GetConditions()[name])
 		if err != nil {
@@ -128,6 +130,7 @@ func expr(u *openfgav1.Userset) schema.Expr {
 	if len(children) == 1 {
 		return children[0]
 	}
+
 	switch u.GetUserset().(type) {
 	case *openfgav1.Userset_This:
 		return &schema.This{}

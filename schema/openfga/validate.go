@@ -111,11 +111,13 @@ func validate(pacer *pace.Pacer, m *openfgav1.AuthorizationModel) ([]*objectType
 		}
 		types = append(types, t)
 	}
+
 	search := &entrySearch{validator: v}
 	metadata := map[*objectType]*openfgav1.Metadata{}
 	for i, t := range types {
 		metadata[t] = m.GetTypeDefinitions()[i].GetMetadata()
 	}
+
 	// Each pass runs over all relations, and relies on the results of the passes before it.
 	for _, check := range []func(*relation) error{
 		func(r *relation) error {

@@ -47,6 +47,7 @@ func newCounterexample(b *budget, root *object, subjectType string) *Counterexam
 		}
 		return names[o]
 	}
+
 	c.Object = nameOf(root)
 	isListed := map[tuple.Key]bool{}
 	for i := 0; i < len(queue); i++ {
@@ -63,6 +64,7 @@ func newCounterexample(b *budget, root *object, subjectType string) *Counterexam
 			}
 		}
 	}
+
 	if len(c.Tuples) > maxTuples {
 		b.giveUp("a possible counterexample has more than %d tuples", maxTuples)
 	}

@@ -212,6 +212,7 @@ func (f *formula) expr(t term, e schema.Expr) literal {
 	}
 	f.nesting++
 	defer func() { f.nesting-- }()
+
 	switch e := e.(type) {
 	case *schema.Nil:
 		return never

@@ -67,6 +67,7 @@ type edge struct {
 func newProblem(b *budget, s *schema.Schema, invariant *schema.Invariant) *problem {
 	p := &problem{members: map[schema.RelationName]*member{}, isLimited: len(invariant.For) > 0}
 	p.nobody = &member{Relation: &schema.Relation{Rewrite: &schema.Nil{}}}
+
 	declare := func(typ string, r *schema.Relation) {
 		b.spend(allocationSteps)
 		p.members[schema.RelationName{Type: typ, Name: r.Name}] = &member{Relation: r, typ: typ, id: len(p.members) + 1}
@@ -78,6 +79,7 @@ func newProblem(b *budget, s *schema.Schema, invariant *schema.Invariant) *probl
 			declare(d.Name, r)
 		}
 	}
+
 	p.limitTo(b, invariant.For)
 	for _, name := range invariant.Single {
 		m := p.members[name]
@@ -91,6 +93,7 @@ func newProblem(b *budget, s *schema.Schema, invariant *schema.Invariant) *probl
 	e.finder = scc.New(e.successors)
 	e.visit(p.member(invariant.Type, goal))
 	p.cyclic = relationsOnCycles(b, e.typeEdges)
+
 	// Explore the relations in the "for" clause only to find their subject types. The proof does not depend
 	// on them, so ignore any negative cycles there.
 	hasNegativeCycle := p.hasNegativeCycle
@@ -151,6 +154,7 @@ func (p *problem) appendEdges(b *budget, edges []edge, m *member, e schema.Expr,
 			edges = append(edges, next)
 		}
 	}
+
 	b.spend(1)
 	switch e := e.(type) {
 	case *schema.Ref:

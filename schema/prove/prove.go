@@ -183,6 +183,7 @@ func (p *prover) refute(b *budget, scope scope) (*Counterexample, error) {
 		}
 		return p.confirm(c)
 	}
+
 	var undecided error
 	for _, typ := range p.problem.subjectTypes {
 		s := p.newSearch(b, typ, scope)
@@ -191,6 +192,7 @@ func (p *prover) refute(b *budget, scope scope) (*Counterexample, error) {
 		if root == nil {
 			continue
 		}
+
 		c := newCounterexample(b, root, typ)
 		isConfirmed, err := confirm(c)
 		if err != nil {

@@ -127,6 +127,7 @@ func (pt *proofTester) isCovered(invariant *schema.Invariant, tuples []tuple.Tup
 	if len(invariant.For) == 0 {
 		return true
 	}
+
 	passed, tuplesets := map[schema.RelationName]bool{}, map[schema.RelationName]bool{}
 	var walk func(typ string, r *schema.Relation, e schema.Expr)
 	enter := func(typ, name string) {
@@ -164,9 +165,11 @@ func (pt *proofTester) isCovered(invariant *schema.Invariant, tuples []tuple.Tup
 			}
 		}
 	}
+
 	for _, r := range invariant.For {
 		walk(r.Type, pt.schema.Definition(r.Type).Relation(r.Name), &schema.This{})
 	}
+
 	return !slices.ContainsFunc(tuples, func(t tuple.Tuple) bool {
 		key := schema.RelationName{Type: t.Object.Type, Name: t.Relation}
 		return t.Subject == tuple.Subject{Type: subject.Type, ID: subject.ID} && !passed[key] && !tuplesets[key] && !slices.Contains(invariant.For, key)

@@ -92,6 +92,7 @@ func (s *search) find(d demand, isSmaller bool) searchResult {
 	if o, isKnown := s.known[key]; isKnown {
 		return searchResult{o, unconditional}
 	}
+
 	// Prune by induction. We may assume that each ancestor is the smallest object that meets its demand. A
 	// smaller descendant therefore cannot meet that demand, too.
 	for i, descends := len(s.path)-1, isSmaller; i >= 0 && descends; i-- {
@@ -101,10 +102,12 @@ func (s *search) find(d demand, isSmaller bool) searchResult {
 		}
 		descends = s.path[i].isSmaller
 	}
+
 	// Any other repeated demand may be met by a cycle in the data, so reuse the ancestor's object.
 	if i := slices.IndexFunc(s.path, func(a ancestor) bool { return a.key == key }); i >= 0 {
 		return searchResult{s.path[i].object, i}
 	}
+
 	depth := len(s.path)
 	if depth == maxDepth {
 		s.budget.giveUp("the proof needs a chain of more than %d objects", maxDepth)
@@ -113,6 +116,7 @@ func (s *search) find(d demand, isSmaller bool) searchResult {
 	s.path = append(s.path, ancestor{demand: d, key: key, object: o, isSmaller: isSmaller})
 	result := s.solve(d, o)
 	s.path = s.path[:depth]
+
 	if result.reliesOn >= depth {
 		result.reliesOn = unconditional
 		s.known[key] = result.object
@@ -160,6 +164,7 @@ func (s *search) build(f *formula, o *object) searchResult {
 			if child.object == nil {
 				return s.forbid(f, in, limits, child)
 			}
+
 			// A single relation needs only one link, because any child found for it satisfies all of its true
 			// facts.
 			hasChild := in.slot.relation.isSingle && slices.ContainsFunc(o.links, func(l link) bool { return l.slot == in.slot })

@@ -188,6 +188,7 @@ func (s *solver) analyze(conflict clause) clause {
 	// open counts the literals at the current level that still have to be resolved.
 	open := 0
 	position := len(s.trail)
+
 	for c := conflict; ; {
 		s.budget.spend(len(c))
 		for _, l := range c {
@@ -202,10 +203,12 @@ func (s *solver) analyze(conflict clause) clause {
 			}
 			isSeen[l.variable()] = true
 		}
+
 		position--
 		for !isSeen[s.trail[position].variable()] {
 			position--
 		}
+
 		open--
 		if open == 0 {
 			learned[0] = s.trail[position].not()

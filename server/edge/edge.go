@@ -90,8 +90,10 @@ func Start(c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	n := &Node{config: c, client: conn, followers: map[string]*follower.Follower{}, empty: store.New(store.Options{}), alarms: commitlog.NewAlarms(c.Log)}
 	n.clock = clock.NewManual(n.now)
+
 	memory := &follower.Memory{
 		Limit: c.MemoryLimit / 100 * copiesPercent,
 		Fix:   fmt.Sprintf("all copies together may take %d %% of --memory-limit, so raise that, or copy less with --follow-permissions", copiesPercent),

@@ -50,11 +50,13 @@ func openBucket(location string, o Options) (*bucket, error) {
 		prefix += "/"
 	}
 	b := &bucket{name: name, prefix: prefix, timeout: cmp.Or(o.Timeout, time.Minute)}
+
 	endpoint := cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com")
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") || strings.Trim(u.Path, "/") != "" {
 		return nil, fmt.Errorf("S3 endpoint %q: expected a URL without a path, for example https://s3.example.com", endpoint)
 	}
+
 	client, err := minio.New(u.Host, &minio.Options{
 		Secure:     u.Scheme == "https",
 		Transport:  b.transport(),
@@ -137,6 +139,7 @@ func (b *bucket) Create(ctx context.Context, name string, write func(io.Writer) 
 		}
 		written <- err
 	}()
+
 	// A size of -1 tells minio-go that the length is not known in advance.
 	_, err := b.core.Client.PutObject(ctx, b.name, b.prefix+name, out, -1, minio.PutObjectOptions{
 		PartSize:    partSize,

@@ -43,6 +43,7 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 			err = fmt.Errorf("write %s: %w", d.Path(name), err)
 		}
 	}()
+
 	system.InheritPermissions(f, d.predecessorOf(name))
 	if err := write(f); err != nil {
 		return err
@@ -51,6 +52,7 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 	if err := errors.Join(context.Cause(ctx), f.Sync()); err != nil {
 		return err
 	}
+
 	// A file that appears between Lstat and the rename is overwritten. A hard link would avoid that
 	// race, but some shared file systems do not support hard links.
 	if _, err := os.Lstat(d.Path(name)); !errors.Is(err, os.ErrNotExist) {
@@ -121,11 +123,13 @@ func (d directory) List(context.Context) ([]File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var out []File
 	for _, e := range entries {
 		if !e.Type().IsRegular() || strings.Contains(e.Name(), tempMarker) {
 			continue
 		}
+
 		info, err := e.Info()
 		if errors.Is(err, os.ErrNotExist) {
 			continue // The file was removed after ReadDir.

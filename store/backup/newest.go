@@ -28,6 +28,7 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 	if isArchive {
 		return location, nil
 	}
+
 	// Do not decrypt, because older archives may be encrypted for other recipients.
 	o.Identities = nil
 	storage, err := OpenStorage(location, o)
@@ -38,6 +39,7 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	// newest maps a cluster's ID to the location of its newest archive.
 	newest := map[string]string{}
 	for _, e := range entries {
@@ -48,6 +50,7 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 			return "", fmt.Errorf("%w; it may be the newest archive, so name the one to restore", e.Err)
 		}
 	}
+
 	choices := slices.Sorted(maps.Values(newest))
 	switch len(choices) {
 	case 0:
@@ -91,6 +94,7 @@ func NewestOfCluster(ctx context.Context, location, cluster string, o Options) (
 	if err != nil {
 		return "", err
 	}
+
 	var newest, standardName string
 	for _, e := range entries {
 		if e.Err == nil && e.Manifest.Cluster == cluster {
@@ -98,6 +102,7 @@ func NewestOfCluster(ctx context.Context, location, cluster string, o Options) (
 			standardName = e.Manifest.Name()
 		}
 	}
+
 	for _, e := range entries {
 		hasLaterName := strings.HasPrefix(e.Name, prefixOf(cluster)) && e.Name > standardName
 		hasCustomName := !strings.HasPrefix(e.Name, namePrefix) && !errors.Is(e.Err, errNotArchive)

@@ -22,6 +22,7 @@ func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int, wat
 	if err != nil {
 		return nil, err
 	}
+
 	var older []string
 	for _, f := range files {
 		if strings.HasPrefix(f.Name, prefixOf(newest.Cluster)) && strings.HasSuffix(f.Name, nameSuffix) && f.Name < newest.Name() {
@@ -32,6 +33,7 @@ func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int, wat
 		return nil, nil
 	}
 	slices.Sort(older)
+
 	var problems []error
 	kept := 1
 	if newest.Time.After(watermark) {
@@ -59,6 +61,7 @@ func Prune(ctx context.Context, storage Storage, newest *Manifest, keep int, wat
 				deleted = append(deleted, name)
 			}
 		}
+
 		if err != nil && len(problems) < maxProblems {
 			problems = append(problems, err)
 		}

@@ -53,6 +53,7 @@ func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
 	if err := a.readHead(in); err != nil {
 		return nil, a.explain(err)
 	}
+
 	switch {
 	case !a.Manifest.Encrypted:
 		a.body = in
@@ -65,6 +66,7 @@ func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
 		}
 		a.body = bufio.NewReaderSize(plain, 64<<10)
 	}
+
 	// The body begins with the complete manifest.
 	full, _, err := readManifest(a.body)
 	if err != nil {
@@ -104,6 +106,7 @@ func (a *Reader) readHead(in *bufio.Reader) error {
 	if err != nil {
 		return err
 	}
+
 	want := sha256.Sum256(append(magic, line...))
 	sum := make([]byte, hexSize+1)
 	if _, err := io.ReadFull(in, sum); err != nil {
@@ -186,6 +189,7 @@ func (r *checksumReader) Read(p []byte) (int, error) {
 	if r.err != nil || len(p) == 0 {
 		return 0, r.err
 	}
+
 	// Always hold back trailerSize bytes, because they may turn out to be the last line.
 	limit := min(len(p), r.in.Size()-trailerSize)
 	seen, err := r.in.Peek(limit + trailerSize)
@@ -195,6 +199,7 @@ func (r *checksumReader) Read(p []byte) (int, error) {
 		_, _ = r.in.Discard(n) // This cannot fail, because the bytes are buffered.
 		return n, nil
 	}
+
 	r.err = err
 	switch {
 	case err != io.EOF:

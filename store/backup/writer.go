@@ -51,6 +51,7 @@ func NewWriter(w io.Writer, m Manifest, recipients ...age.Recipient) (*Writer, e
 	if err != nil {
 		return nil, fmt.Errorf("write manifest: %w", err)
 	}
+
 	// head is the unencrypted manifest. In an encrypted archive, it must not reveal the tenant names.
 	head := full
 	if m.Encrypted {
@@ -60,12 +61,14 @@ func NewWriter(w io.Writer, m Manifest, recipients ...age.Recipient) (*Writer, e
 			return nil, fmt.Errorf("write manifest: %w", err)
 		}
 	}
+
 	if _, err := fmt.Fprintf(out, "%s%d\n%s\n", magicStart, formats.At(m.Level), head); err != nil {
 		return nil, err
 	}
 	if _, err := fmt.Fprintf(out, "%s\n", out.text()); err != nil {
 		return nil, err
 	}
+
 	a := &Writer{out: out, body: plainBody{out}}
 	if m.Encrypted {
 		a.body, err = age.Encrypt(out, recipients...)

@@ -169,6 +169,7 @@ func (c *content) writeTuples(tenant string) {
 		change("CREATE", "folder:inner#reader@user:unchained"),
 		change("CREATE", "doc:public#viewer@user:*"),
 		change("CREATE", "doc:public#banned@user:replaced"))
+
 	after := c.write(tenant, fmt.Sprintf(`"preconditions": [{"tuplesExist": {"type": "doc", "id": "memo"}}, {"tuplesAbsent": {"type": "doc", "id": "none"}},
 		{"relationUnchanged": {"object": {"type": "doc", "id": "memo"}, "relation": "viewer", "since": %[1]q}}, {"schemaUnchangedSince": %[1]q},
 		{"updatesUnchangedSince": %[1]q},
@@ -177,6 +178,7 @@ func (c *content) writeTuples(tenant string) {
 		change("DELETE", "doc:memo#viewer@user:deleted"),
 		change("REPLACE", "doc:public#banned@user:banned"))
 	c.note("consistency token", after)
+
 	c.write(tenant, `"metadataJson": "{\"reason\": \"ticket 43\"}"`, change("TOUCH", "doc:old#viewer@user:ann"))
 	c.send("/pemba.v1.TupleService/DeleteMatching", `{"tenant": %q, "filter": {"type": "doc", "id": "old"}}`, tenant)
 	<-time.After(time.Until(expiry))
@@ -191,6 +193,7 @@ func (c *content) writeTuples(tenant string) {
 	for _, hour := range []int{16, 17} {
 		c.addQuery(checkPath, "%s", query(tenant, "doc:memo", "caveat", fmt.Sprintf(`"contextJson": "{\"hour\": %d}", %s`, hour, latest)))
 	}
+
 	c.reject(tenant, "", change("TOUCH", "doc:memo#owner@user:second"))
 	c.reject(tenant, "", change("TOUCH", cycle))
 	c.reject(tenant, "", change("CREATE", "doc:memo#viewer@user:ann"))
@@ -201,6 +204,7 @@ func (c *content) writeTuples(tenant string) {
 	} {
 		c.reject(tenant, "{"+precondition+"}", change("TOUCH", "doc:memo#viewer@user:refused"))
 	}
+
 	c.addQuery(write, `{"tenant": %q, "updates": [%s]}`, tenant, change("TOUCH", "doc:memo#owner@user:second")) // The relation is single.
 	c.addQuery(write, `{"tenant": %q, "updates": [%s]}`, tenant, change("TOUCH", cycle))
 	c.addQuery(read, `{"tenant": %q, "filter": {"type": "doc"}, %s}`, tenant, latest)

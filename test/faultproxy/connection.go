@@ -68,6 +68,7 @@ func (c *connection) reset() {
 // connection.
 func (c *connection) forward(to, from net.Conn, d direction) {
 	defer c.cancel()
+
 	type packet struct {
 		data []byte
 		due  time.Time
@@ -85,6 +86,7 @@ func (c *connection) forward(to, from net.Conn, d direction) {
 			inFlight.Done()
 		}
 	})
+
 	buffer := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(buffer)
@@ -94,6 +96,7 @@ func (c *connection) forward(to, from net.Conn, d direction) {
 			if d == responses {
 				size, delay = c.transmit(size)
 			}
+
 			inFlight.Add(1)
 			queue <- packet{data[:size], time.Now().Add(delay)}
 			data = data[size:]
@@ -102,6 +105,7 @@ func (c *connection) forward(to, from net.Conn, d direction) {
 				inFlight.Wait()
 			}
 		}
+
 		if err != nil || isCut {
 			return
 		}

@@ -160,12 +160,14 @@ func (e *Endpoint) OverGRPC(method, request string, headers map[string]string) R
 	m := MethodOf(e.T, method)
 	in := dynamicpb.NewMessage(m.Input())
 	harness.NoError(e.T, protojson.Unmarshal([]byte(request), in))
+
 	ctx := metadata.NewOutgoingContext(e.T.Context(), metadata.New(headers))
 	stream, err := e.Conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()))
 	harness.NoError(e.T, err)
 	// Ignore errors from these two calls, because RecvMsg reports them too.
 	_ = stream.SendMsg(in)
 	_ = stream.CloseSend()
+
 	format := protojson.MarshalOptions{EmitUnpopulated: m.ParentFile().Package() == "openfga.v1", EmitDefaultValues: true}
 	var bodies []string
 	for {
@@ -174,6 +176,7 @@ func (e *Endpoint) OverGRPC(method, request string, headers map[string]string) R
 		if err != nil {
 			break
 		}
+
 		text, err := format.Marshal(out)
 		harness.NoError(e.T, err)
 		if m.IsStreamingServer() {
@@ -181,6 +184,7 @@ func (e *Endpoint) OverGRPC(method, request string, headers map[string]string) R
 		}
 		bodies = append(bodies, string(text))
 	}
+
 	header, _ := stream.Header()
 	r := Reply{Body: normalize(e.T, strings.Join(bodies, "")), Header: func(name string) string { return strings.Join(header.Get(name), ",") }}
 	if !errors.Is(err, io.EOF) {
@@ -230,16 +234,19 @@ func (e *Endpoint) Send(verb, path, body string, headers map[string]string) Repl
 		request.Header.Set(name, value)
 	}
 	request.Host = headers["host"]
+
 	response, err := http.DefaultClient.Do(request)
 	harness.NoError(e.T, err)
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	harness.NoError(e.T, err)
+
 	r := Reply{Status: response.StatusCode, Header: response.Header.Get}
 	if r.Status < http.StatusBadRequest {
 		r.Body = normalize(e.T, string(text))
 		return r
 	}
+
 	var failure struct {
 		Code, Message string
 		// Error is set instead of Code and Message if a stream fails.

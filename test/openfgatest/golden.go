@@ -130,6 +130,7 @@ func (s *session) run(t *testing.T, d *datadriven.TestData) (replies []Reply) {
 	var header []string
 	d.MaybeScanArgs(t, "key", &key)
 	d.MaybeScanArgs(t, "save", &save)
+
 	headers := Bearer(key)
 	if key == "none" {
 		clear(headers)
@@ -137,6 +138,7 @@ func (s *session) run(t *testing.T, d *datadriven.TestData) (replies []Reply) {
 	if d.MaybeScanArgs(t, "header", &header) {
 		headers[header[0]] = s.expand(header[1])
 	}
+
 	input := s.expand(d.Input)
 	switch d.Cmd {
 	case "schema":
@@ -156,6 +158,7 @@ func (s *session) run(t *testing.T, d *datadriven.TestData) (replies []Reply) {
 			replies = append(replies, s.call(s.Endpoint, method, string(text), headers))
 		}
 	}
+
 	for _, r := range replies {
 		if id := newID.FindStringSubmatch(r.Body); save != "" && id != nil {
 			s.variables[save] = id[1]

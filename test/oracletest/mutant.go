@@ -28,6 +28,7 @@ func mutate(r *rand.Rand, s *schema.Schema) *schema.Schema {
 	if len(d.Relations) == 0 {
 		return s
 	}
+
 	j := r.IntN(len(d.Relations))
 	changed := *d.Relations[j]
 	switch n := r.IntN(100); {

@@ -59,6 +59,7 @@ func NewTruth(t testing.TB, r *rand.Rand, schemas [2]*schema.Schema, tuples [2][
 			subjects[tuple.Subject{Type: d.Name, ID: unknownID}] = true
 		}
 	}
+
 	for _, tup := range slices.Concat(tuples[0], tuples[1]) {
 		for _, o := range []tuple.Object{tup.Object, tup.Subject.Object()} {
 			if o.ID != tuple.Wildcard {
@@ -69,6 +70,7 @@ func NewTruth(t testing.TB, r *rand.Rand, schemas [2]*schema.Schema, tuples [2][
 	for _, s := range usersets {
 		subjects[s] = true
 	}
+
 	out.Values = solveBoth(out.Worlds, subjects, nil, now)
 	if len(schemas[0].Caveats) > 0 {
 		for k, values := range solveBoth(out.Worlds, subjects, random.Context(r, schemas[0]), now) {
@@ -131,6 +133,7 @@ func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut
 				if a.Subject.IsWildcard() {
 					k.Subject.ID = unknownID
 				}
+
 				_, isTwice := claimed[k]
 				// The analysis may report a check as uncertain only if its old result was Conditional or
 				// Failed.
@@ -138,10 +141,12 @@ func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut
 				if isTwice || isLeftOut(k) || w.Direction(k) != direction || isWronglyUncertain {
 					return fmt.Sprintf("%v is in the impact with the direction %d, but has the answers %v", k, direction, w.Values[k])
 				}
+
 				claimed[k] = direction
 				objects[a.Object] = true
 				subjects[a.Subject] = true
 			}
+
 			hasWrongCounts := accesses.Count != len(accesses.Sample) || accesses.Objects != len(objects) ||
 				(!accesses.HasWildcard && accesses.Subjects != len(subjects))
 			switch {
@@ -162,6 +167,7 @@ func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut
 		if isUnchanged || isCut[m] || isLeftOut(k) || (m != extra && !w.IsCompared(m)) {
 			continue
 		}
+
 		wildcardKey := k
 		wildcardKey.Subject.ID = unknownID
 		if _, isNamed := claimed[k]; !isNamed {

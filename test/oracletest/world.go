@@ -140,6 +140,7 @@ func (w *World) shareMaskBits() {
 	if _, err := graph.Compile(w.Schema, scratch); err != nil {
 		w.T.Fatalf("seed %d: %v", w.Seed, err)
 	}
+
 	// addFiller interns a dummy shape, whose only purpose is to use up an ID. Each n gives a different shape.
 	addFiller := func(table *store.Symbols, n int) store.ShapeID {
 		sym := table.Intern("other")
@@ -151,6 +152,7 @@ func (w *World) shareMaskBits() {
 		}
 		return symbols.Intern(scratch.Name(s))
 	}
+
 	// Intern each shape in the store. A shape's bit is its ID modulo 64. To stay within the first few bits,
 	// use up the other IDs with filler shapes.
 	const bits, limit = 64, 3

@@ -94,6 +94,7 @@ func (g *generator) build() *schema.Schema {
 		}
 		g.schema.Caveats = pickSome(g.Rand, parsed.Caveats, 1, 2)
 	}
+
 	limit := 4
 	if g.kinds.Dense {
 		limit = 1
@@ -101,6 +102,7 @@ func (g *generator) build() *schema.Schema {
 	for i, name := range append([]string{"user"}, pickSome(g.Rand, typeNames[1:], 1, limit)...) {
 		g.declare(name, i == 0)
 	}
+
 	for _, d := range g.schema.Definitions {
 		for _, rel := range d.Relations {
 			if rel.Rewrite == nil {
@@ -112,6 +114,7 @@ func (g *generator) build() *schema.Schema {
 			}
 		}
 	}
+
 	for _, d := range g.schema.Definitions {
 		for _, rel := range d.Relations {
 			if rel.Rewrite != nil {

@@ -21,23 +21,27 @@ func Capture(t testing.TB, columns int, write func(terminal *os.File)) string {
 			t.Fatalf("open a pseudo-terminal: %v", err)
 		}
 	}
+
 	screen, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
 	check(err)
 	defer screen.Close()
 	fd := int(screen.Fd())
 	check(unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
 	check(unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: uint16(columns)}))
+
 	number, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN)
 	check(err)
 	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	check(err)
 	defer terminal.Close()
+
 	output := make(chan []byte, 1)
 	go func() { output <- readToMarker(screen) }()
 	write(terminal)
 	if _, err := terminal.WriteString(endMarker); err != nil {
 		t.Fatalf("write to the pseudo-terminal: %v", err)
 	}
+
 	text, isComplete := strings.CutSuffix(string(<-output), endMarker)
 	if !isComplete {
 		t.Fatalf("reading the pseudo-terminal failed after %q", text)

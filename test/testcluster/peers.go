@@ -45,6 +45,7 @@ func call[T any](ctx context.Context, p *peer, f func(context.Context, *cluster.
 	if err != nil {
 		return zero, err
 	}
+
 	type response struct {
 		v   T
 		err error
@@ -58,6 +59,7 @@ func call[T any](ctx context.Context, p *peer, f func(context.Context, *cluster.
 		}
 		responses <- response{v, err}
 	}()
+
 	for {
 		select {
 		case a := <-responses:

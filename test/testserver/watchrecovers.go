@@ -29,6 +29,7 @@ func WatchRecovers(t *testing.T, watch func(ctx context.Context, dial DialFunc))
 		pb.RegisterTupleServiceServer(server, s)
 		go func() { _ = server.Serve(n) }()
 		defer server.Stop()
+
 		ctx, stop := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {
@@ -39,10 +40,12 @@ func WatchRecovers(t *testing.T, watch func(ctx context.Context, dial DialFunc))
 			stop()
 			<-done
 		}()
+
 		<-s.begun
 		synctest.Wait()
 		n.forget()
 		silent := time.Now()
+
 		select {
 		case restartedAt := <-s.begun:
 			// Allow a little time for the new connection.

@@ -62,6 +62,7 @@ func apiReference(pkg string, api protosource.API, examples apiExamples) string 
 		if b.Package != pkg {
 			continue
 		}
+
 		if b.Kind == "service" {
 			fmt.Fprintf(&index, "- [%s](#%s)\n", name, strings.ToLower(name))
 			fmt.Fprintf(&services, "\n## %s\n\n%s", name, markdown(b.Comment))
@@ -73,10 +74,12 @@ func apiReference(pkg string, api protosource.API, examples apiExamples) string 
 			}
 			continue
 		}
+
 		fmt.Fprintf(&types, "\n### %s\n\n%s", name, markdown(b.Comment))
 		if protosource.Marker(b.Comment) == "" {
 			fmt.Fprintf(&types, "\nStability: %s.\n", b.Level)
 		}
+
 		if b.Kind == "enum" {
 			types.WriteString("\n| Value | Description |\n|---|---|\n")
 		} else if len(b.Members) > 0 {
@@ -96,6 +99,7 @@ func apiReference(pkg string, api protosource.API, examples apiExamples) string 
 			fmt.Fprintf(&types, "| `%s` |%s %s |\n", m.Name, kind, meaning)
 		}
 	}
+
 	return "Each method and type states its [stability](compatibility.md#stability-levels). " +
 		"A field has the stability of its message unless it says otherwise.\n\n" +
 		"See also [scopes](../operate/security.md#scopes-and-rate-limits), [errors](errors.md), " +

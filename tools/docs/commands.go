@@ -42,12 +42,14 @@ func settingReference(root *cobra.Command) string {
 	if err != nil {
 		log.Fatal(err)
 	}
+
 	// tables maps the position of each group to its table.
 	tables := map[int]string{}
 	serve.Flags().VisitAll(func(f *pflag.Flag) {
 		if f.Name == "config" {
 			return
 		}
+
 		group := f.Annotations["pemba-group"]
 		if group == nil {
 			log.Fatalf("--%s is in no group", f.Name)
@@ -56,6 +58,7 @@ func settingReference(root *cobra.Command) string {
 		if tables[position] == "" {
 			tables[position] = "\n## " + group[0] + "\n\n| Flag | Environment variable | Config file key | Default | Description |\n|---|---|---|---|---|\n"
 		}
+
 		value, usage := pflag.UnquoteUsage(f)
 		variable, byDefault := commands.EnvName(f.Name), ""
 		// The default "0" marks an empty list.
@@ -65,6 +68,7 @@ func settingReference(root *cobra.Command) string {
 		tables[position] += fmt.Sprintf("| `--%s` | `%s` | `%s` | %s | %s |\n", strings.TrimSpace(f.Name+" "+markdown(value)), variable, f.Name,
 			byDefault, tableCell(strings.TrimSuffix(usage, " [$"+variable+"]")))
 	})
+
 	text := "Configure a node with flags, environment variables or a YAML file (`--config` or `PEMBA_CONFIG`), in that order of precedence.\n" +
 		"See [node configuration](../operate/cluster.md#configure-a-node) for the rules and an example.\n"
 	for _, position := range slices.Sorted(maps.Keys(tables)) {

@@ -45,6 +45,7 @@ func parseExamples(text string, api protosource.API) (apiExamples, error) {
 			}
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(unknown)) {
 		errs = append(errs, fmt.Errorf("%s is not a public package, service or method: rename or remove its section", name))
 	}

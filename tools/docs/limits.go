@@ -33,6 +33,7 @@ func limitReference(settings string) string {
 			}
 			page.WriteString(text + "\n\n")
 		}
+
 		page.WriteString("| Item | Limit | Set by | Reason |\n|---|---|---|---|\n")
 		for _, l := range section.limits {
 			for _, flag := range flagName.FindAllString(l.setBy, -1) {
@@ -40,6 +41,7 @@ func limitReference(settings string) string {
 					log.Fatalf("%s: got the flag %s, want a flag of docs/reference/settings.md", l.what, flag)
 				}
 			}
+
 			value, err := source.expand(l.value)
 			if err != nil {
 				log.Fatalf("%s: %v; correct the row in tools/docs/limittable.go", l.what, err)

@@ -45,6 +45,7 @@ func (v stringValues) evaluate(exprs ...ast.Expr) (out []string) {
 // would miss the metrics that depend on its configuration or traffic.
 func metricReference() string {
 	rows, values := map[string]string{}, stringValues{}
+
 	// args holds the metric's name, its help, and the names of its labels, mixed with empty strings.
 	add := func(kind string, args []string) {
 		if len(args) >= 2 && metricWord.MatchString(args[0]) {
@@ -52,6 +53,7 @@ func metricReference() string {
 			rows[args[0]] = fmt.Sprintf("| `%s` | %s | %s | %s |\n", args[0], kind, strings.Join(labels, ", "), tableCell(args[1]))
 		}
 	}
+
 	visit := func(n ast.Node) bool {
 		switch n := n.(type) {
 		case *ast.ValueSpec:
@@ -80,6 +82,7 @@ func metricReference() string {
 		}
 		return true
 	}
+
 	for _, name := range []string{"server/metrics.go", "server/telemetry.go"} {
 		source := readSource(name)
 		file, err := parser.ParseFile(token.NewFileSet(), name, source, 0)
@@ -93,6 +96,7 @@ func metricReference() string {
 			}
 		}
 	}
+
 	text := "Each node serves these Prometheus metrics at `/metrics` on its admin port, along with the standard `go_*` and `process_*` metrics.\n" +
 		"TLS, key, backup, IAM, Raft, disk, database and edge metrics appear only on nodes that use those features.\n" +
 		"See [monitoring](../operate/monitoring.md) for normal values.\n" +

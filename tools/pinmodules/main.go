@@ -96,6 +96,7 @@ func pin(dir, version string, siblings, sums []string) error {
 	if len(siblings) == 0 {
 		return nil
 	}
+
 	goMod, goSum := filepath.Join(dir, "go.mod"), filepath.Join(dir, "go.sum")
 	for _, sibling := range siblings {
 		name := path.Join(rootModule, sibling)
@@ -122,6 +123,7 @@ func pin(dir, version string, siblings, sums []string) error {
 	if err := os.WriteFile(goSum, []byte(strings.Join(lines, "")), 0o644); err != nil {
 		return err
 	}
+
 	_, err = run("git", "add", goMod, goSum, "go.work")
 	return err
 }
@@ -157,6 +159,7 @@ func publish(dir, version string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	zipSum, zipErr := dirhash.HashZip(base+".zip", dirhash.Hash1)
 	modSum, modErr := dirhash.Hash1([]string{"go.mod"}, func(string) (io.ReadCloser, error) { return os.Open(base + ".mod") })
 	name := m.Path + " " + version

@@ -37,6 +37,7 @@ func findDependencies(programs []program) (dependencies, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	deps := dependencies{}
 	for _, p := range programs {
 		out, err := p.goCommand("list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}\t{{.Version}}\t{{.Dir}}\t{{$.ImportPath}}{{end}}{{end}}",
@@ -44,6 +45,7 @@ func findDependencies(programs []program) (dependencies, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		for line := range strings.Lines(string(out)) {
 			fields := strings.Split(strings.TrimSpace(line), "\t")
 			path := fields[0]
@@ -55,6 +57,7 @@ func findDependencies(programs []program) (dependencies, error) {
 			}
 		}
 	}
+
 	// Debian and Homebrew install Go without a license file in GOROOT. The modules of the Go project carry
 	// the same license, so take it from one of them.
 	sys := deps["golang.org/x/sys"]
@@ -76,6 +79,7 @@ func (deps dependencies) notices() ([]byte, error) {
 		out = fmt.Appendf(out, "\n======== %s\n\n%s\n", title, bytes.TrimSpace(text))
 		return err
 	}
+
 	for _, path := range slices.Sorted(maps.Keys(deps)) {
 		m := deps[path]
 		before := len(out)
@@ -98,6 +102,7 @@ func (deps dependencies) notices() ([]byte, error) {
 			return nil, fmt.Errorf("module %s has no license file in %s, so it cannot be distributed", path, m.dir)
 		}
 	}
+
 	err := section("npm packages of the web console", consoleLicenses)
 	return out, err
 }
@@ -113,9 +118,11 @@ func (r *release) sbom(deps dependencies) ([]byte, error) {
 		url := fmt.Sprintf("pkg:%s/%s@%s", kind, strings.ReplaceAll(name, "@", "%40"), strings.ReplaceAll(version, "+", "%2B"))
 		byURL[url] = cdx.Component{BOMRef: url, Type: cdx.ComponentTypeLibrary, Name: name, Version: version, PackageURL: url}
 	}
+
 	for path, m := range deps {
 		add("golang", path, m.version)
 	}
+
 	text, err := os.ReadFile(consoleLicenses)
 	if err != nil {
 		return nil, err
@@ -127,10 +134,12 @@ func (r *release) sbom(deps dependencies) ([]byte, error) {
 	for _, p := range packages {
 		add("npm", p[1], p[2])
 	}
+
 	var components []cdx.Component
 	for _, url := range slices.Sorted(maps.Keys(byURL)) {
 		components = append(components, byURL[url])
 	}
+
 	bom := cdx.NewBOM()
 	bom.Components = &components
 	bom.Metadata = &cdx.Metadata{
@@ -140,6 +149,7 @@ func (r *release) sbom(deps dependencies) ([]byte, error) {
 	if r.license.id != "" {
 		bom.Metadata.Component.Licenses = &cdx.Licenses{{Expression: r.license.id}}
 	}
+
 	var out bytes.Buffer
 	err = cdx.NewBOMEncoder(&out, cdx.BOMFileFormatJSON).SetPretty(true).EncodeVersion(bom, cdx.SpecVersion1_5)
 	return out.Bytes(), err

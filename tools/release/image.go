@@ -48,6 +48,7 @@ func mustJSON(v any) []byte {
 func (r *release) addImage(programs []program, notices []byte) error {
 	b := blobs{}
 	v2 := specs.Versioned{SchemaVersion: 2}
+
 	// ghcr.io links the image to the source repository. The release workflow reads the version of "latest" from the index.
 	annotations := map[string]string{
 		oci.AnnotationTitle:       "pemba",
@@ -60,6 +61,7 @@ func (r *release) addImage(programs []program, notices []byte) error {
 	}
 	labeled := imageConfig
 	labeled.Labels = annotations
+
 	index := oci.Index{Versioned: v2, MediaType: oci.MediaTypeImageIndex, Annotations: annotations}
 	for _, p := range programs {
 		layer, err := r.tar(append([]entry{
@@ -75,6 +77,7 @@ func (r *release) addImage(programs []program, notices []byte) error {
 		if err != nil {
 			return err
 		}
+
 		platform := oci.Platform{OS: p.os, Architecture: p.arch}
 		config := oci.Image{
 			Created:  &r.time,
@@ -92,6 +95,7 @@ func (r *release) addImage(programs []program, notices []byte) error {
 		manifest.Platform = &platform
 		index.Manifests = append(index.Manifests, manifest)
 	}
+
 	top := b.add(oci.MediaTypeImageIndex, mustJSON(index))
 	top.Annotations = map[string]string{oci.AnnotationRefName: "pemba:v" + r.version}
 	layoutIndex := oci.Index{Versioned: v2, MediaType: oci.MediaTypeImageIndex, Manifests: []oci.Descriptor{top}}
@@ -104,6 +108,7 @@ func (r *release) addImage(programs []program, notices []byte) error {
 	for _, d := range slices.Sorted(maps.Keys(b)) {
 		entries = append(entries, entry{name: "blobs/sha256/" + d.Encoded(), mode: 0o644, data: b[d]})
 	}
+
 	archive, err := r.tar(entries)
 	r.files["pemba_"+r.version+".oci.tar"] = archive
 	return err

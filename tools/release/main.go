@@ -55,6 +55,7 @@ func main() {
 	flag.Parse()
 	log.SetFlags(0)
 	log.SetPrefix("release: ")
+
 	if !versionPattern.MatchString(*version) {
 		log.Fatalf("version %q: expected one such as v1.2.3 or v1.2.3-rc.1", *version)
 	}
@@ -64,6 +65,7 @@ func main() {
 	if err := requireToolchain(); err != nil {
 		log.Fatal(err)
 	}
+
 	license, err := readLicense()
 	if err != nil {
 		log.Fatal(err)
@@ -76,6 +78,7 @@ func main() {
 		time:       time.Unix(*seconds, 0).UTC(),
 		files:      map[string][]byte{},
 	}
+
 	if err := r.assemble(strings.Fields(*platforms)); err != nil {
 		log.Fatal(err)
 	}
@@ -99,6 +102,7 @@ func (r *release) assemble(platforms []string) error {
 	if len(platforms) == 0 {
 		return errors.New("no platforms: expected some such as linux/amd64")
 	}
+
 	var programs, forLinux []program
 	for _, platform := range platforms {
 		log.Printf("building for %s", platform)
@@ -108,6 +112,7 @@ func (r *release) assemble(platforms []string) error {
 		}
 		programs = append(programs, p)
 	}
+
 	deps, err := findDependencies(programs)
 	if err != nil {
 		return err
@@ -117,11 +122,13 @@ func (r *release) assemble(platforms []string) error {
 		return err
 	}
 	r.files[noticesName] = notices
+
 	sbom, err := r.sbom(deps)
 	if err != nil {
 		return err
 	}
 	r.files["pemba_"+r.version+".cdx.json"] = sbom
+
 	completions, err := generateCompletions()
 	if err != nil {
 		return err
@@ -139,6 +146,7 @@ func (r *release) assemble(platforms []string) error {
 			return err
 		}
 	}
+
 	if len(forLinux) > 0 {
 		log.Print("packing the image")
 		err = r.addImage(forLinux, notices)

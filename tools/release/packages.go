@@ -23,6 +23,7 @@ func (r *release) addPackages(p program, notices []byte, completions map[string]
 		return err
 	}
 	defer os.RemoveAll(dir)
+
 	licensePaths := map[string]string{"deb": "/usr/share/doc/pemba/copyright", "rpm": "/usr/share/licenses/pemba/" + licenseName}
 	for format, zshDir := range map[string]string{"deb": "vendor-completions", "rpm": "site-functions"} {
 		config, err := nfpm.ParseFile("deploy/linux/nfpm.yaml")
@@ -36,6 +37,7 @@ func (r *release) addPackages(p program, notices []byte, completions map[string]
 		info.Arch, info.MTime = p.arch, r.time
 		info.Version, info.Prerelease, _ = strings.Cut(r.version, "-")
 		info.Homepage, info.License = r.sourceURL(), r.license.id
+
 		entries := []entry{
 			{name: "/usr/bin/pemba", mode: 0o755, data: p.data},
 			{name: "/usr/share/doc/pemba/" + noticesName, mode: 0o644, data: notices},
@@ -50,6 +52,7 @@ func (r *release) addPackages(p program, notices []byte, completions map[string]
 			}
 			info.Contents = append(info.Contents, &files.Content{Source: source, Destination: e.name, FileInfo: &files.ContentFileInfo{Mode: fs.FileMode(e.mode)}})
 		}
+
 		packager, err := nfpm.Get(format)
 		if err != nil {
 			return err

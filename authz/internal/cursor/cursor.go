@@ -115,10 +115,12 @@ func parseSigned(text string, secret []byte) (c Cursor, ok bool) {
 	if err != nil || len(raw) < len(c.Query)+macBytes {
 		return c, false
 	}
+
 	body, mac := raw[:len(raw)-macBytes], raw[len(raw)-macBytes:]
 	if !hmac.Equal(mac, appendMAC(nil, NewMAC(secret), body)) {
 		return c, false
 	}
+
 	body = body[copy(c.Query[:], body):]
 	for _, field := range []*uint64{&c.Incarnation, &c.Tenant, &c.Revision} {
 		v, n := binary.Uvarint(body)
@@ -128,6 +130,7 @@ func parseSigned(text string, secret []byte) (c Cursor, ok bool) {
 		*field = v
 		body = body[n:]
 	}
+
 	now, n := binary.Varint(body)
 	if n <= 0 {
 		return c, false

@@ -85,6 +85,7 @@ func checkBoltBesideAppends(path string, writes sync.Locker) error {
 		return err
 	}
 	defer f.Close()
+
 	b := &boltFile{f: f, tail: map[uint64][]byte{}}
 	writes.Lock()
 	root, err := b.copyTail()
@@ -92,9 +93,11 @@ func checkBoltBesideAppends(path string, writes sync.Locker) error {
 	if err != nil || b.size == 0 {
 		return err
 	}
+
 	if err := b.walkTree(root); err != nil {
 		return err
 	}
+
 	// Check that no bucket is missing. raft-boltdb creates both buckets together, and would silently recreate
 	// a lost bucket.
 	if len(b.buckets) > 0 && !slices.Equal(b.buckets, []string{"conf", "logs"}) {
@@ -220,6 +223,7 @@ func (b *boltFile) read(id uint64) ([]byte, error) {
 	if id >= b.unused || id >= uint64(b.size/b.pageSize) {
 		return nil, fmt.Errorf("page %d is out of bounds", id)
 	}
+
 	head, err := b.bytesAt(id, boltHeader)
 	if err != nil {
 		return nil, fmt.Errorf("page %d: %w", id, err)
@@ -228,6 +232,7 @@ func (b *boltFile) read(id uint64) ([]byte, error) {
 	if nativeEndian.Uint64(head) != id || id+pages > b.unused || int64(id+pages)*b.pageSize > b.size {
 		return nil, fmt.Errorf("page %d has a bad header", id)
 	}
+
 	for p := id; p < id+pages; p++ {
 		if b.seen[p] {
 			return nil, fmt.Errorf("page %d is referred to twice", p)
@@ -262,6 +267,7 @@ func (b *boltFile) checkElements(page []byte, order *keyOrder) error {
 	if !countFits(page, flags, count) {
 		return errors.New("the number of elements is not what was written")
 	}
+
 	first := 0
 	if flags == boltBranch && b.isCopyingTail {
 		first = count - 1
@@ -317,11 +323,13 @@ func (b *boltFile) checkLeafElement(page []byte, offset int, order *keyOrder) er
 	if err != nil {
 		return err
 	}
+
 	key, value := kv[:klen], kv[klen:]
 	if err := order.checkNext(key); err != nil {
 		return err
 	}
 	order.last = append([]byte{}, key...)
+
 	if flags&boltSubBucket == 0 {
 		return nil
 	}
@@ -332,6 +340,7 @@ func (b *boltFile) checkLeafElement(page []byte, offset int, order *keyOrder) er
 	if root := nativeEndian.Uint64(value); root != 0 {
 		return b.walk(root, new(keyOrder))
 	}
+
 	// A small bucket is stored inline: a leaf page with its own header.
 	if len(value) < boltBucketHead+boltHeader {
 		return errors.New("inline bucket without page")

@@ -51,12 +51,14 @@ func ChownLike(ownerDir, dir string) {
 	if !ok || owner.Uid == 0 {
 		return
 	}
+
 	// os.Root keeps symbolic links from leading out of dir.
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return
 	}
 	defer root.Close()
+
 	_ = fs.WalkDir(root.FS(), ".", func(name string, _ fs.DirEntry, err error) error {
 		if err != nil || name == lostFound {
 			return fs.SkipDir

@@ -131,17 +131,20 @@ func (d *Disk) openFiles() (err error) {
 		return err
 	}
 	d.Identity = &IdentityFile{store: d.dir, id: d.dir.id, fail: d.opts.Fail}
+
 	if err := d.Snapshots.openDir(d.dir.file("snapshots")); err != nil {
 		return err
 	}
 	if err := d.checkPresent(); err != nil {
 		return err
 	}
+
 	d.bolt, err = OpenLogFile(d.logName())
 	if err != nil {
 		return err
 	}
 	d.use(d.bolt, d.bolt.Values)
+
 	if err := d.ensureDiskID(); err != nil {
 		return err
 	}
@@ -263,6 +266,7 @@ func (d *Disk) ensureDiskID() error {
 	case !errors.Is(err, raftboltdb.ErrKeyNotFound):
 		return fmt.Errorf("read %s: %w", d.logName(), err)
 	}
+
 	// raft.db has no disk ID, which is only valid if it is fresh.
 	why, err := d.whyRequired()
 	if err != nil {
@@ -274,6 +278,7 @@ func (d *Disk) ensureDiskID() error {
 	if last, err := d.bolt.LastIndex(); err != nil || last > 0 {
 		return &CorruptError{d.logName(), errors.Join(errors.New("it has entries but not its owner's id"), err)}
 	}
+
 	return d.bolt.Set(diskKey, []byte(d.dir.id.DiskID))
 }
 

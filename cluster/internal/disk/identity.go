@@ -177,6 +177,7 @@ func (i *IdentityFile) Get() Identity {
 func (i *IdentityFile) Change(f func(*Identity) error) error {
 	i.changing.Lock()
 	defer i.changing.Unlock()
+
 	next := i.Get()
 	if err := f(&next); err != nil {
 		return err
@@ -184,11 +185,13 @@ func (i *IdentityFile) Change(f func(*Identity) error) error {
 	if next == i.Get() {
 		return nil
 	}
+
 	if err := saveIdentity(i.store, next); err != nil {
 		err = fmt.Errorf("write identity: %w", err)
 		i.fail(err)
 		return err
 	}
+
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	i.id = next

@@ -33,6 +33,7 @@ func OpenLogFile(path string) (*LogFile, error) {
 	if err := checkBolt(path); err != nil {
 		return nil, &CorruptError{path, err}
 	}
+
 	f := &LogFile{path: path}
 	err := catchFaults(func() (err error) {
 		f.bolt, err = newBolt(path)
@@ -44,6 +45,7 @@ func OpenLogFile(path string) (*LogFile, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", path, err)
 	}
+
 	f.Values, err = OpenValues(fileRecords{f})
 	if err != nil {
 		return nil, errors.Join(&CorruptError{path, err}, f.Close())

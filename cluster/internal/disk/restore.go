@@ -43,16 +43,19 @@ func removeFresh(opts Options) error {
 		// checkEmpty will reject the directory.
 		return nil
 	}
+
 	d, err := openState(opts)
 	if err != nil {
 		return err
 	}
 	defer d.Close()
+
 	last, logErr := d.bolt.LastIndex()
 	newest, err := d.Snapshots.Newest()
 	if err := errors.Join(logErr, err); err != nil || d.dir.id.Stage(last > 0 || newest.Index > 0) != member.Fresh {
 		return err
 	}
+
 	for _, name := range append([]string{"audit", "node.json.tmp", probeFile, timeFile}, stateFiles...) {
 		if err := os.RemoveAll(d.dir.file(name)); err != nil {
 			return err
@@ -121,6 +124,7 @@ func Restore(opts Options, addr raft.ServerAddress, s *store.Store) (err error) 
 	if isNew {
 		ownerDir = filepath.Dir(ownerDir)
 	}
+
 	if err := os.MkdirAll(opts.DataDir, 0o700); err != nil {
 		return err
 	}
@@ -130,11 +134,13 @@ func Restore(opts Options, addr raft.ServerAddress, s *store.Store) (err error) 
 		return err
 	}
 	defer func() { _ = dir.close() }()
+
 	// Check again now that the lock is held. Another process may have written to the directory since the
 	// first check.
 	if err := checkEmpty(dir.path); err != nil {
 		return err
 	}
+
 	defer func() {
 		if err == nil {
 			return
@@ -147,6 +153,7 @@ func Restore(opts Options, addr raft.ServerAddress, s *store.Store) (err error) 
 	if err := dir.removeRestored(); err != nil {
 		return err
 	}
+
 	staged := opts
 	// There is no log yet, so no disk space needs to be reserved for it.
 	staged.MinFreeDisk = -1
@@ -154,6 +161,7 @@ func Restore(opts Options, addr raft.ServerAddress, s *store.Store) (err error) 
 	if err := writeState(staged, addr, s); err != nil {
 		return err
 	}
+
 	err = dir.publish()
 	ChownLike(ownerDir, dir.path)
 	return err
@@ -194,9 +202,11 @@ func writeState(opts Options, addr raft.ServerAddress, s *store.Store) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, d.Close()) }()
+
 	if err := d.RaiseLevel(s.FeatureLevel()); err != nil {
 		return err
 	}
+
 	const term = 1
 	self := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(opts.NodeID), Address: addr}}}
 	_, trans := raft.NewInmemTransport(addr)
@@ -210,6 +220,7 @@ func writeState(opts Options, addr raft.ServerAddress, s *store.Store) (err erro
 	if err := sink.Close(); err != nil {
 		return err
 	}
+
 	if err := d.Stable.SetUint64(termKey, term); err != nil {
 		return err
 	}

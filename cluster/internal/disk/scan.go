@@ -33,12 +33,14 @@ func (d *Disk) Scan(visit func(command []byte)) (s Scanned, err error) {
 			err = d.Log.corrupt(err)
 		}
 	}()
+
 	snap, snapErr := d.Snapshots.Newest()
 	first, firstErr := d.Log.inner.FirstIndex()
 	last, lastErr := d.Log.inner.LastIndex()
 	if err := errors.Join(snapErr, firstErr, lastErr); err != nil || (last == 0 && snap.Index == 0) {
 		return Scanned{IsEmpty: true}, err
 	}
+
 	d.Log.setSpan(logSpan{first, last})
 	if last > snap.Index && first > snap.Index+1 {
 		return s, fmt.Errorf("entries %d to %d are in neither the log nor a snapshot", snap.Index+1, first-1)
@@ -96,6 +98,7 @@ func (l *Log) scan(snap raft.SnapshotMeta, visit func(command []byte)) (Scanned,
 			return s, fmt.Errorf("the term %d of entry %d is older than its predecessor's", e.Term, i)
 		}
 		s.term = e.Term
+
 		if i <= snap.Index {
 			continue
 		}
@@ -107,6 +110,7 @@ func (l *Log) scan(snap raft.SnapshotMeta, visit func(command []byte)) (Scanned,
 			s.Members = raft.DecodeConfiguration(e.Data) // panics on invalid data; Scan recovers
 		}
 	}
+
 	s.term = max(s.term, snap.Term)
 	return s, nil
 }

@@ -120,6 +120,7 @@ func (s *Snapshots) checkAllMeta(ids []string) error {
 			intact = append(intact, id)
 		}
 	}
+
 	for id, corruption := range corrupt {
 		if !slices.ContainsFunc(intact, func(other string) bool { return isCoveredBy(id, other) }) {
 			return corruption

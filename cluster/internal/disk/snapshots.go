@@ -91,6 +91,7 @@ func (s *Snapshots) removeIncomplete() error {
 	if err != nil {
 		return fmt.Errorf("open snapshots: %w", err)
 	}
+
 	var complete []string
 	for _, e := range entries {
 		path := filepath.Join(s.dir, e.Name())
@@ -105,6 +106,7 @@ func (s *Snapshots) removeIncomplete() error {
 			complete = append(complete, e.Name())
 		}
 	}
+
 	return s.checkAllMeta(complete)
 }
 
@@ -122,6 +124,7 @@ func checkMeta(dir string) *CorruptError {
 	if err == nil && meta.ID != filepath.Base(dir) {
 		err = errors.New("it does not describe the snapshot next to it")
 	}
+
 	if err == nil {
 		var sum []byte
 		sum, err = os.ReadFile(filepath.Join(dir, checksumFile))
@@ -132,6 +135,7 @@ func checkMeta(dir string) *CorruptError {
 			err = errors.New("its checksum does not match")
 		}
 	}
+
 	if err != nil {
 		return &CorruptError{name, err}
 	}
@@ -307,12 +311,14 @@ func (k *snapshotSink) Close() error {
 	}
 	s := k.store
 	defer s.sinks.Add(-1)
+
 	if err := k.verifier.Close(); err != nil {
 		return errors.Join(err, k.SnapshotSink.Cancel())
 	}
 	if err := s.disk.Trail.Sync(); err != nil {
 		return errors.Join(err, k.SnapshotSink.Cancel())
 	}
+
 	if err := k.SnapshotSink.Close(); err != nil {
 		return err
 	}
@@ -321,6 +327,7 @@ func (k *snapshotSink) Close() error {
 			return err
 		}
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if k.meta.Index < s.current.Index {

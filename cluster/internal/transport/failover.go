@@ -99,12 +99,14 @@ func (t *Transport) checkLeader(closedAt time.Time) (delay time.Duration) {
 	addr, id := t.raft.LeaderWithID()
 	contact := t.raft.LastContact()
 	silence, sinceClose := time.Since(contact), time.Since(closedAt)
+
 	if silence < probeAfter && sinceClose >= probeAfter {
 		return probeAfter - silence
 	}
 	if id == "" || !t.mayCampaign(term) {
 		return probeAfter
 	}
+
 	why := t.whyLost(t.ctx, string(addr), contact)
 	if why != "" && t.raft.LastContact().Equal(contact) && !t.inbox.isBacklogged.Load() {
 		t.log.Warn("the leader is lost; asking the other voters for an election", "leader", id, "why", why)
@@ -169,20 +171,24 @@ func (t *Transport) replaceLeader(ctx context.Context, lost raft.ServerID, term 
 	if isCandidate {
 		t.failover.candidacy.Store(&candidacy{term: term + 1, beganAt: time.Now()})
 	}
+
 	// Make Raft forget the leader. Raft rejects other nodes' pre-votes as long as it has one.
 	select {
 	case <-t.ForgetLeader(term):
 	case <-ctx.Done():
 		return
 	}
+
 	last, err := t.disk.LastEntry()
 	if !isCandidate || err != nil {
 		return
 	}
+
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	voters := t.Voters()
 	responses := t.requestPreVotes(ctx, voters, term+1, last)
+
 	granted := map[raft.ServerID]bool{t.conf.LocalID: true}
 	isMissing := func(m raft.Server) bool { return m.ID != lost && !granted[m.ID] }
 	var wonAt time.Time
@@ -197,6 +203,7 @@ func (t *Transport) replaceLeader(ctx context.Context, lost raft.ServerID, term 
 		case wonAt.IsZero():
 			wonAt = time.Now()
 		}
+
 		select {
 		case a := <-responses:
 			if a.isGranted {
@@ -257,10 +264,12 @@ func (t *Transport) admitCandidate(rpc raft.RPC) error {
 		last, err := t.disk.LastEntry()
 		logOrder := disk.Position{Term: r.LastLogTerm, Index: r.LastLogIndex}.Compare(last)
 		isBetter := err == nil && (logOrder > 0 || (logOrder == 0 && raft.ServerID(r.ID) < t.conf.LocalID))
+
 		own := t.failover.candidacy.Load()
 		if own != nil && own.term == r.Term && time.Since(own.beganAt) < t.conf.ElectionTimeout/2 && (own.isCampaigning || !isBetter) {
 			return errBetterCandidate
 		}
+
 		// Yield only if Raft has no leader. Otherwise Raft rejects the pre-vote, and this node would wait for
 		// a candidate that may not retry soon.
 		if isBetter && !t.raftHasLeader() {

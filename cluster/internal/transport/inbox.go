@@ -62,6 +62,7 @@ func (t *Transport) receive(queue chan<- raft.RPC) {
 		case <-t.ctx.Done():
 			return
 		}
+
 		isStuck := len(queue) > 0 && time.Since(*t.inbox.dequeuedAt.Load()) > stuckLoopTimeouts*t.conf.HeartbeatTimeout && !t.node.IsHangingButNeeded()
 		if !isStuck && t.respondToHeartbeat(rpc) {
 			if len(queue) > 0 {
@@ -70,6 +71,7 @@ func (t *Transport) receive(queue chan<- raft.RPC) {
 			// Raft still needs heartbeats to restart its election timer.
 			rpc.RespChan = make(chan raft.RPCResponse, 1)
 		}
+
 		select {
 		case queue <- rpc:
 		default:
@@ -112,6 +114,7 @@ func (t *Transport) forward(queue <-chan raft.RPC) {
 				respondToSnapshot(rpc, &raft.InstallSnapshotResponse{Term: r.Term, Success: true}, nil)
 				continue
 			}
+
 			t.inbox.isBacklogged.Store(true)
 			t.noteCommit(rpc)
 			t.send(withID(t.skipApplied(capCommitIndex(rpc))))

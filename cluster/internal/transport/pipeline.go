@@ -118,12 +118,14 @@ func (p *pipeline) forwardResponses() {
 			if !raftIsReading {
 				continue
 			}
+
 			if checkSender(p.id, f.Response().RPCHeader) != nil {
 				f = rejectedFuture{f}
 			}
 			if f.Response().Success {
 				p.transport.Followers.noteStored(p.id, f.Request().Term, lastPosition(f.Request()))
 			}
+
 			select {
 			case p.responses <- f:
 			case <-p.closed:

@@ -95,6 +95,7 @@ func listen(cfg Options, lineage func() Lineage) (*port, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p := &port{
 		Listener:   descriptors.Limit(l, descriptors.Peers, cfg.Logger),
 		advertised: cfg.AdvertiseAddr,
@@ -105,6 +106,7 @@ func listen(cfg Options, lineage func() Lineage) (*port, error) {
 	if p.advertised == "" {
 		p.advertised = l.Addr().String()
 	}
+
 	addr := address(p.advertised)
 	p.raft, p.node = newVirtualListener(addr), newVirtualListener(addr)
 	go p.accept()
@@ -160,6 +162,7 @@ func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
 	if _, err := io.ReadFull(conn, kind[:]); err != nil {
 		return nil, err
 	}
+
 	listener, response := p.node, helloAccepted
 	switch kind[0] {
 	case connNode:
@@ -177,6 +180,7 @@ func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
 	default:
 		return nil, fmt.Errorf("connection for %q", kind[0])
 	}
+
 	if _, err := conn.Write([]byte{response}); err != nil {
 		return nil, err
 	}
@@ -197,6 +201,7 @@ func (p *port) acceptProtocol(conn net.Conn) error {
 	if _, err := io.ReadFull(conn, first[:]); err != nil {
 		return err
 	}
+
 	version := int(first[0])
 	if version > maxProtocol {
 		return fmt.Errorf("the connection begins with %q, which is no protocol version", first[0])
@@ -205,6 +210,7 @@ func (p *port) acceptProtocol(conn net.Conn) error {
 	if err == nil {
 		return nil
 	}
+
 	now := time.Now().UnixNano()
 	if last := p.lastWarning.Load(); now-last >= int64(warningInterval) && p.lastWarning.CompareAndSwap(last, now) {
 		p.log.Warn("rejecting a connection from another node", "from", conn.RemoteAddr().String(), "err", err)
@@ -231,6 +237,7 @@ func (p *port) establish(ctx context.Context, conn net.Conn, addr string, kind b
 	if deadline, ok := ctx.Deadline(); ok {
 		_ = conn.SetDeadline(deadline)
 	}
+
 	if p.tls != nil {
 		conf := p.tls.Client
 		if conf.ServerName == "" {
@@ -244,6 +251,7 @@ func (p *port) establish(ctx context.Context, conn net.Conn, addr string, kind b
 		}
 		conn = secure
 	}
+
 	if err := p.sendHandshake(conn, kind); err != nil {
 		conn.Close()
 		return nil, err
@@ -262,6 +270,7 @@ func (p *port) sendHandshake(conn net.Conn, kind byte) error {
 	if _, err := conn.Write(hello); err != nil {
 		return err
 	}
+
 	var response [1]byte
 	if _, err := io.ReadFull(conn, response[:]); err != nil {
 		return err

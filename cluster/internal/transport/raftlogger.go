@@ -84,6 +84,7 @@ func (l *raftLogger) Accept(_ string, level hclog.Level, msg string, args ...any
 	case level == hclog.Error:
 		slogLevel = slog.LevelError
 	}
+
 	for _, s := range demoted {
 		if strings.HasPrefix(msg, s) {
 			slogLevel = slog.LevelDebug
@@ -97,9 +98,11 @@ func (l *raftLogger) Accept(_ string, level hclog.Level, msg string, args ...any
 	if slogLevel > slog.LevelDebug && l.isDuplicate(msg, args) {
 		slogLevel = slog.LevelDebug
 	}
+
 	if !l.logger.Enabled(context.Background(), slogLevel) {
 		return
 	}
+
 	// An hclog.Format is a format string followed by its arguments, which slog does not understand.
 	for i, a := range args {
 		if f, ok := a.(hclog.Format); ok && len(f) > 0 {

@@ -24,6 +24,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		*resp = raft.AppendEntriesResponse{Term: t.raft.CurrentTerm()}
 		return nil
 	}
+
 	var err error
 	for part := range splitAppend(*args) {
 		*resp = raft.AppendEntriesResponse{}
@@ -32,6 +33,7 @@ func (t *Transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 			break
 		}
 	}
+
 	// A new leader starts to replicate before it has stored the no-op entry for its term. If the request
 	// lacks that entry, do not wait for disk space. The retry will include the no-op, and even a full
 	// follower may accept it then; see requireSpaceFor.
@@ -62,6 +64,7 @@ func splitAppend(r raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesReques
 			if size <= maxAppendBytes {
 				continue
 			}
+
 			part, last := r, r.Entries[n-1]
 			part.Entries = r.Entries[:n]
 			// A request must not commit entries beyond its own (see capCommitIndex).
@@ -69,6 +72,7 @@ func splitAppend(r raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesReques
 			if !yield(&part) {
 				return
 			}
+
 			r.Entries = r.Entries[n:]
 			r.PrevLogEntry, r.PrevLogTerm = last.Index, last.Term
 			// Start the next part. The loop increments n, so the part's first entry does not count toward its
@@ -110,12 +114,14 @@ func (t *Transport) appendEntries(id raft.ServerID, target raft.ServerAddress, a
 	if err != nil {
 		return err
 	}
+
 	t.Followers.noteContact(id, resp.LastLog)
 	if showsRollback(acked, args, resp) {
 		// The follower seems to have lost entries that it acknowledged. Notify it and fail the request.
 		// Otherwise Raft would resend the entries and hide the loss.
 		return t.node.ReportRollback(raft.Server{ID: id, Address: target}, acked)
 	}
+
 	switch {
 	case !resp.Success:
 	case isHeartbeat(args):
@@ -138,10 +144,12 @@ func (t *Transport) InstallSnapshot(
 		*resp = raft.InstallSnapshotResponse{Term: t.raft.CurrentTerm()}
 		return nil
 	}
+
 	args.Peers = SnapshotSum(args)
 	done := t.Followers.sendSnapshot(id, args.LastLogIndex)
 	err := t.Transport.InstallSnapshot(id, t.Addresses.Current(id, target), args, resp, data)
 	done(err)
+
 	if err == nil && resp.Success {
 		t.Followers.noteStored(id, args.Term, disk.Position{Term: args.LastLogTerm, Index: args.LastLogIndex})
 	}

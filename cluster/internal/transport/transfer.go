@@ -82,12 +82,14 @@ func (t *Transport) TransferLeadership(target raft.Server) error {
 		// Another caller's transfer has just ended.
 		return ErrTransferring
 	}
+
 	// Raft may still reject a transfer for a moment after the previous transfer has ended, so retry.
 	began := time.Now()
 	err := t.raft.LeadershipTransferToServer(target.ID, target.Address).Error()
 	for isTransferring(err) && time.Since(began) <= t.conf.ElectionTimeout && wait.Sleep(t.ctx, transferRetryInterval) {
 		err = t.raft.LeadershipTransferToServer(target.ID, target.Address).Error()
 	}
+
 	switch {
 	case err == nil:
 		return nil

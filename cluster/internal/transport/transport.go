@@ -105,6 +105,7 @@ func Open(ctx context.Context, opts Options) (*Transport, error) {
 		failover:        failover{probe: opts.Probe, closed: make(chan struct{}, 1)},
 		TransferTimeout: opts.Raft.ElectionTimeout,
 	}
+
 	switch {
 	case opts.Inner != nil:
 		// The configuration has supplied a transport.
@@ -133,16 +134,19 @@ func (t *Transport) StartRaft(fsm raft.FSM, isUnverified bool) (r *raft.Raft, er
 			err = t.disk.Corrupt(fmt.Errorf("%v", cause))
 		}
 	}()
+
 	conf := *t.conf
 	if isUnverified {
 		t.elections.status.Store(int32(Unverified))
 		conf.HeartbeatTimeout, conf.ElectionTimeout = never, never
 	}
+
 	t.raft, err = raft.NewRaft(&conf, fsm, t.disk.Log, t.disk.Stable, t.disk.Snapshots, t)
 	if err != nil {
 		return nil, cmp.Or(t.disk.Snapshots.Corruption(), fmt.Errorf("start raft: %w", err))
 	}
 	t.disk.Attach(t.raft, t.firstNeeded)
+
 	// Handle observations in the filter, which Raft calls synchronously. This avoids a channel and a
 	// goroutine.
 	t.raft.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {

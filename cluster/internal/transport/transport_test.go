@@ -38,6 +38,7 @@ func TestTransport_GetsTheVoteOfARestartedMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer relay.Close()
+
 	accepted := make(chan [2]net.Conn, 9)
 	go func() {
 		for {
@@ -50,6 +51,7 @@ func TestTransport_GetsTheVoteOfARestartedMember(t *testing.T) {
 				in.Close()
 				return
 			}
+
 			accepted <- [2]net.Conn{in, out}
 			go func() {
 				_, _ = io.Copy(out, in)
@@ -59,6 +61,7 @@ func TestTransport_GetsTheVoteOfARestartedMember(t *testing.T) {
 			go func() { _, _ = io.Copy(in, out) }()
 		}
 	}()
+
 	addr := raft.ServerAddress(relay.Addr().String())
 	vote := func() (bool, error) {
 		var resp raft.RequestVoteResponse
@@ -70,6 +73,7 @@ func TestTransport_GetsTheVoteOfARestartedMember(t *testing.T) {
 		err := candidate.RequestPreVote("voter", addr, &raft.RequestPreVoteRequest{Term: 2}, &resp)
 		return resp.Granted, err
 	}
+
 	for i, sendRequest := range []func() (bool, error){vote, preVote, vote} {
 		if granted, err := sendRequest(); err != nil || !granted {
 			t.Fatalf("request %d: got %v, %v; want the vote", i, granted, err)

@@ -29,6 +29,7 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 
 On a terminal, output is colored and wrapped to fit. FORCE_COLOR=1 or CLICOLOR_FORCE=1 also
 colors pipes and files, such as CI logs. NO_COLOR=1 and --json always turn color off.`
+
 	root.SilenceErrors = true
 	root.SilenceUsage = true
 	root.SetFlagErrorFunc(cli.FlagError)
@@ -40,11 +41,13 @@ colors pipes and files, such as CI logs. NO_COLOR=1 and --json always turn color
 	root.SetUsageFunc(env.PrintUsage)
 	root.Version = cli.VersionText()
 	root.SetVersionTemplate("pemba {{.Version}}\n")
+
 	cli.AddGroup(root, "Queries:",
 		querycmd.NewCheckCommand(env),
 		querycmd.NewWhyCommand(env),
 		querycmd.NewListCommand(env),
 		querycmd.NewReviewCommand(env))
+
 	cli.AddGroup(root, "Schemas and tuples:",
 		opscmd.NewPlayCommand(env.IO),
 		schemacmd.NewValidateCommand(env.IO),
@@ -55,6 +58,7 @@ colors pipes and files, such as CI logs. NO_COLOR=1 and --json always turn color
 		schemacmd.NewSchemaCommand(env),
 		datacmd.NewTupleCommand(env),
 		datacmd.NewTenantCommand(env), synccmd.NewSyncCommand(env))
+
 	cli.AddGroup(root, "Servers:",
 		opscmd.NewServeCommand(env.IO),
 		opscmd.NewForwardAuthCommand(env),
@@ -66,18 +70,21 @@ colors pipes and files, such as CI logs. NO_COLOR=1 and --json always turn color
 		opscmd.NewBackupCommand(env),
 		opscmd.NewRestoreCommand(env),
 		benchcmd.NewBenchCommand(env))
+
 	cli.AddGroup(root, "Keys, audit and IAM:",
 		opscmd.NewKeyCommand(env.IO),
 		opscmd.NewWhoamiCommand(env),
 		opscmd.NewAuditCommand(env),
 		iamcmd.NewIAMCommand(env))
 	root.AddCommand(opscmd.NewVersionCommand(env.IO))
+
 	root.InitDefaultCompletionCmd()
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" {
 			cli.MakeGroup(cmd)
 		}
 	}
+
 	cli.Strict(root)
 	return root
 }

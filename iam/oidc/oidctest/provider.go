@@ -223,6 +223,7 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 		form.Set("client_secret", secret)
 	}
 	code := form.Get("code") + form.Get("device_code")
+
 	p.mu.Lock()
 	p.secrets = append(p.secrets, form.Get("client_secret"))
 	grant := p.grants[code]
@@ -234,6 +235,7 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 		delete(p.grants, code)
 	}
 	p.mu.Unlock()
+
 	switch {
 	case early:
 		p.reply(w, http.StatusBadRequest, map[string]string{"error": "authorization_pending"})
@@ -243,6 +245,7 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 		p.reply(w, http.StatusBadRequest, map[string]string{"error": "invalid_grant"})
 		return
 	}
+
 	claims := map[string]any{"aud": form.Get("client_id")}
 	if grant.Has("nonce") {
 		claims["nonce"] = grant.Get("nonce")

@@ -43,6 +43,7 @@ func CPUTime(roots ...int) (time.Duration, error) {
 			stats[p.PID] = stat
 		}
 	}
+
 	counted := make(map[int]bool)
 	for _, pid := range roots {
 		if _, ok := stats[pid]; !ok {
@@ -50,6 +51,7 @@ func CPUTime(roots ...int) (time.Duration, error) {
 		}
 		counted[pid] = true
 	}
+
 	// Add the children of counted processes until a pass finds no new ones.
 	for more := true; more; {
 		more = false
@@ -60,6 +62,7 @@ func CPUTime(roots ...int) (time.Duration, error) {
 			}
 		}
 	}
+
 	var used time.Duration
 	for pid := range counted {
 		// CUTime and CSTime are the times of the children that have exited.

@@ -68,6 +68,7 @@ func newProvider(version, nodeID string) (*sdktrace.TracerProvider, error) {
 	if err := checkVariables(); err != nil {
 		return nil, err
 	}
+
 	// The SDK only reports an invalid value, and continues with a default. For the sampler, that traces everything.
 	var invalid atomic.Pointer[error]
 	onSDKError(func(err error) { invalid.CompareAndSwap(nil, &err) })
@@ -82,6 +83,7 @@ func newProvider(version, nodeID string) (*sdktrace.TracerProvider, error) {
 	if err != nil {
 		return nil, errors.New("OTEL_RESOURCE_ATTRIBUTES must be a comma-separated list of KEY=VALUE pairs")
 	}
+
 	var exporter *otlptrace.Exporter
 	if protocol() == protocolGRPC {
 		exporter, err = otlptracegrpc.New(ctx)
@@ -91,6 +93,7 @@ func newProvider(version, nodeID string) (*sdktrace.TracerProvider, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create the exporter: %w", err)
 	}
+
 	options := []sdktrace.TracerProviderOption{sdktrace.WithBatcher(exporter), sdktrace.WithResource(node)}
 	if variable("OTEL_TRACES_SAMPLER") == "" {
 		options = append(options, sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(defaultRatio))))

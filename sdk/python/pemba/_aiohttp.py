@@ -30,12 +30,14 @@ class AsyncIO(IO):
         if pool is None or not pool.connector.is_usable():
             pool = pools[self] = _Pool()
             await anext(pool.lifetime)
+
         connector, url, proxy, headers = pool.connector, attempt.node.url, attempt.node.proxy, attempt.headers
         options: dict[str, Any] = {"proxy": proxy.url} if proxy else {}
         if url.startswith("https:"):
             options |= {"ssl": self.tls_context(attempt.node), "proxy_headers": proxy.headers if proxy else None}
         elif proxy:
             headers = headers | proxy.headers
+
         # Create a session per request, which is cheap. A long-lived session would log an error whenever the program drops an event loop.
         session = aiohttp.ClientSession(connector=connector, connector_owner=False, cookie_jar=pool.no_cookies, timeout=_NO_TIMEOUT)
         previous = current_attempt.set(attempt)
@@ -182,9 +184,11 @@ class _Response(Response):
         content = self._response.content
         if content.is_eof():
             return content.read_nowait()
+
         self._connector.require_own_process()
         if self._connector.closed:
             raise closed_error()
+
         self._connector.awaited.add(self._response)
         try:
             async with _Deadline(self._attempt):

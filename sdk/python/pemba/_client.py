@@ -120,6 +120,7 @@ class AsyncClient:
         # An empty batch sends no request, but its arguments are still validated.
         _scope(call, contextual_tuples)
         codec.encode_consistency("any" if consistency is None else consistency)
+
         results: list[BatchCheckResult] = []
         token = ""
         for items in codec.split_batch([codec.encode_check(check) for check in checks]):
@@ -128,6 +129,7 @@ class AsyncClient:
             )
             if len(response.get("results", [])) != len(items):
                 raise no_decision()
+
             for i, result in enumerate(map(codec.decode_result, response["results"])):
                 if result.error and result.error.field:
                     result.error.field = result.error.field.replace(f"items[{i}]", f"items[{len(results)}]", 1)
@@ -185,6 +187,7 @@ class AsyncClient:
         """
         if isinstance(removable_relations, str):
             raise TypeError("removable_relations must be a list of relation names, not a string")
+
         call = self._call("ReviewService/Review", tenant, headers, timeout=self._timeout or _REVIEW_TIMEOUT)
         fields = codec.encode_review_target(target) | {"permission": permission, "maxRows": max_rows, "includeAuthors": include_authors}
         fields |= {"bySubject": by_subject, "removableRelations": list(removable_relations)}
@@ -283,12 +286,14 @@ class AsyncClient:
         """
         if query.id_prefix is not UNSET:
             raise ValueError("a row filter has no id_prefix; restrict it with the argument within")
+
         request = Request(query, self._tenant if tenant is UNSET else tenant, headers, consistency, list(contextual_tuples))
         columns = validate_columns(columns)
         call = self._call("PermissionService/GetRowFilter", request.tenant, headers)
         fields = codec.encode_object_query(query) | {
             "columns": sorted(columns.keys() - {"id"}), "maxValues": max_values, "within": None if within is UNSET else encode_within(within),
         }
+
         response: wire.GetRowFilterResponse = await self._read(
             call, request.consistency, request.contextual_tuples, lambda scope: self._transport.unary(call, scope | fields)
         )
@@ -306,12 +311,14 @@ class AsyncClient:
         pairs = [(row, id(row)) for row in rows]
         if not all(isinstance(row_id, str) for _, row_id in pairs):
             raise TypeError("the function id must return a string")
+
         pairs = [(row, row_id) for row, row_id in pairs if is_valid_id(row_id)]
         batch = await self.batch_check(
             [Check(Object(query.type, row_id), query.permission, query.subject, query.context) for _, row_id in pairs],
             tenant=request.tenant, headers=request.headers, contextual_tuples=request.contextual_tuples,
             consistency="latest" if request.consistency == "latest" else AtLeast(filter.consistency_token),
         )
+
         for result in batch.results:
             if result.error:
                 raise result.error
@@ -349,6 +356,7 @@ class AsyncClient:
         call = self._call("TupleService/Write", tenant, headers, reason=reason)
         operations = {"OPERATION_CREATE": create, "OPERATION_TOUCH": touch, "OPERATION_DELETE": delete, "OPERATION_REPLACE": replace}
         updates = [{"operation": operation, "tuple": codec.encode_tuple(t)} for operation, tuples in operations.items() for t in tuples]
+
         preconditions: list[Message] = [{"tuplesExist": f} for f in codec.encode_filters("if_exists", if_exists)]
         preconditions += [{"tuplesAbsent": f} for f in codec.encode_filters("if_absent", if_absent)]
         if not if_unchanged_since:
@@ -356,9 +364,11 @@ class AsyncClient:
         if if_unchanged_since is not UNSET:
             preconditions.append({"updatesUnchangedSince": if_unchanged_since})
         preconditions += codec.encode_allowed(if_allowed, contextual_tuples)
+
         request: Message = {"tenant": call.tenant, "updates": updates, "preconditions": preconditions, "metadataJson": codec.encode_context(metadata)}
         if not updates and not preconditions:
             return WriteResult("", 0, 0, 0, 0)
+
         may_adjust_clock = not request_id
         while True:
             id = request_id or _new_request_id(time.time() + self._clock_offset)
@@ -370,12 +380,14 @@ class AsyncClient:
             except PembaError as error:
                 if call.may_have_applied and not is_conclusive(error):
                     raise unknown_outcome(error, f"retry the write with the request ID {id}", id) from error
+
                 # No attempt took effect, so it is safe to use a new request ID. If the node rejected the ID's timestamp, the error contains
                 # the cluster's time.
                 if not may_adjust_clock or "cluster_time" not in error.metadata:
                     raise
                 self._clock_offset = datetime.fromisoformat(error.metadata["cluster_time"]).timestamp() - time.time()
                 may_adjust_clock = False
+
         self._record(call, response["consistencyToken"])
         counts = response["counts"]
         return WriteResult(response["consistencyToken"], int(counts["created"]), int(counts["changed"]), int(counts["deleted"]), int(counts["unchanged"]))
@@ -392,6 +404,7 @@ class AsyncClient:
         """
         call = self._call("TupleService/DeleteMatching", tenant, headers, reason=reason, timeout=self._timeout or _DELETION_TIMEOUT, retry_mode="once")
         request = {"tenant": call.tenant, "filter": codec.encode_filter(filter), "allowBroadFilter": allow_broad_filter}
+
         last: wire.DeleteMatchingResponse | None = None
         try:
             async for part in self._transport.stream(call, lambda: request):
@@ -418,9 +431,11 @@ class AsyncClient:
         """
         if getattr(object, "relation", ""):
             raise TypeError("delete_object takes an object, not a userset; use delete_matching to delete only the tuples of a userset")
+
         request = {"object": codec.encode_object(object), "allowAccessGain": allow_access_gain, "dryRun": dry_run}
         retry_mode: RetryMode = "until_timeout" if dry_run else "once"
         call = self._call("TupleService/DeleteObject", tenant, headers, reason=reason, timeout=self._timeout or _REVIEW_TIMEOUT, retry_mode=retry_mode)
+
         try:
             parts: list[Any] = [part async for part in self._transport.stream(call, lambda: request | {"tenant": call.tenant}, resumes=False)]
             if not parts or not parts[-1].get("consistencyToken"):
@@ -429,6 +444,7 @@ class AsyncClient:
             if call.may_have_applied and not dry_run:
                 raise unknown_outcome(error, "retry the deletion to delete the rest") from error
             raise
+
         self._record(call, parts[-1]["consistencyToken"])
         return decode_removal(parts, parts[-1]["consistencyToken"])
 
@@ -442,6 +458,7 @@ class AsyncClient:
         call = self._call("TupleService/Watch", tenant, headers, timeout=_WATCH_TIMEOUT, retry_mode="forever")
         if start_token == "":
             raise ValueError("start_token is empty; omit it to watch from now")
+
         # A revision may span several messages, and only the last one has a token. A resumed stream resends the whole revision.
         parts: list[wire.WatchResponse] = []
 
@@ -454,11 +471,13 @@ class AsyncClient:
                 parts.append(part)
                 if not part["consistencyToken"]:
                     continue
+
                 changes = [Change(c["operation"] == "OPERATION_DELETED", codec.decode_tuple(c["tuple"])) for p in parts for c in p["changes"]]
                 schema_changed = any(p["schemaChanged"] for p in parts)
                 revision = Revision(part["consistencyToken"], changes, schema_changed, codec.decode_context(part["metadataJson"]))
                 start_token = revision.consistency_token
                 parts.clear()
+
                 if revision.changes or revision.schema_changed or heartbeats:
                     yield revision
 
@@ -541,6 +560,7 @@ class AsyncClient:
 
         if consistency is not None:
             return await run_at(consistency)
+
         without_token: Consistency = "any"
         unconfirmed = 0
         while self._tokens and (tokens := self._tokens.of(call.tenant)):
@@ -548,6 +568,7 @@ class AsyncClient:
             # Bypass the edge while testing an old token. An edge that still has the old history would accept it, which would delay
             # reporting lost writes.
             call.skips_edge = bool(newer)
+
             try:
                 result = await run_at(AtLeast(token))
             except PembaError as error:
@@ -564,6 +585,7 @@ class AsyncClient:
                 if isinstance(result, _Begun):
                     await result.rest.aclose()
             without_token = "latest"
+
         call.skips_edge = False
         return await run_at(without_token)
 
@@ -576,6 +598,7 @@ class AsyncClient:
             except PembaError as error:
                 if error.reason != "RESPONSE_TOO_LARGE" or "subjectType" not in fields:
                     raise
+
             # No limit divides the exceptions to a wildcard, so their page may have to be streamed.
             parts: list[Any] = [part async for part in self._transport.stream(call, lambda: scope | fields, resumes=False)]
             if not parts:

@@ -37,6 +37,7 @@ class Edge:
         if limit <= 0 or start < self._next_probe:
             return
         self._next_probe = start + limit
+
         try:
             with closing(await io.post(Attempt(self.node, "/healthz", {"user-agent": USER_AGENT}, b"{}", start + limit))) as response:
                 await response.read_all()
@@ -44,5 +45,6 @@ class Edge:
                 self.is_down = response.status >= 500
         except io.failures:
             self.is_down = True
+
         end = time.monotonic()
         self._next_probe = end + _COOLDOWN_FACTOR * min(end - start, limit) if self.is_down else 0.0

@@ -84,13 +84,16 @@ class Hedge:
                 if not self._is_needed():
                     return
                 self._attempts.append(attempt)
+
             outcome = await self._perform(attempt)
             self._settle(outcome)
+
             delay = self._backoff() if node is self._others[-1] else 0.0
             if (error := outcome.error) and error.reason:
                 self.last_rejection = error
                 if error.reason == "RATE_LIMIT_EXCEEDED":
                     delay += error.retry_delay or 0.0
+
             end = time.monotonic() + delay
             while self._is_needed() and time.monotonic() < end:
                 await self._io.sleep(POLL_INTERVAL)

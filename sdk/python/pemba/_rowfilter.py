@@ -99,6 +99,7 @@ class RowFilter:
         for name, column in self._columns.items():
             if not column.sql:
                 raise ValueError(f'the column "{name}" has no SQL expression')
+
         values = list(before)
 
         def bind(value: object) -> str:

@@ -75,6 +75,7 @@ def _parse(token: str) -> _Position:
     if not token.startswith("pt1_"):
         return _Position(b"", [], 0)
     raw = base64.urlsafe_b64decode(token.removeprefix("pt1_") + "==")
+
     position, value, shift = [], 0, 0
     for byte in raw[16:-4]:
         value |= (byte & 0x7F) << shift

@@ -73,11 +73,13 @@ class Transport:
             raise ValueError('urls must be a list such as ["http://127.0.0.1:50051"]')
         if key and not callable(key) and not _KEY.fullmatch(key):
             raise ValueError("the key has a line break or another invalid character")
+
         has_key = callable(key) or bool(key)
         self.nodes = [_parse_node(url, has_secret=has_key and insecure is not True, has_tls=tls is not None) for url in urls]
         self.edge = _parse_edge(edge, edge_key, has_secret=bool(edge_key) and insecure is not True, has_tls=edge_tls is not None) if edge else None
         if self.edge and self.edge.node.url.startswith("https:") and tls and not edge_tls:
             raise ValueError("tls applies only to the cluster; also set edge_tls to a context that trusts the edge's certificate")
+
         # "preferred" is the index of the node that calls try first. It changes when that node fails, and returns to _home after a
         # successful probe.
         self.preferred = self._home = random.randrange(len(urls))
@@ -111,6 +113,7 @@ class Transport:
             if outcome.error:
                 await rounds.retry(attempt, outcome.error)
                 continue
+
             assert response is not None
             try:
                 with closing(response):
@@ -123,6 +126,7 @@ class Transport:
                             rounds.restart()
                             attempt.deadline = rounds.attempt_deadline()
                         lines, rest = await _read_lines(response, rest)
+
                 if not rest and call.retry_mode != "forever":
                     return
                 raise PembaError("the node has ended the stream", "unavailable", url=attempt.node.url)
@@ -134,17 +138,20 @@ class Transport:
         if call.retry_mode == "once":
             # Yield to the event loop first. If it was stopped for a while, it has not yet noticed connections that a node has closed.
             await self.io.sleep(0)
+
         edge = await rounds.choose()
         headers = {
             "user-agent": USER_AGENT, **(for_edge(call.headers) if edge else call.headers), "content-type": "application/json",
             "accept": "application/x-ndjson" if is_stream else "application/json", "accept-encoding": "identity",
         }
+
         source = edge.key if edge else self.key
         if key := await self._call_key_function(source, call) if callable(source) else source:
             headers["authorization"] = f"Bearer {key}"
         # Proxies route by this header. If the tenant name is not valid in a header, omit it and let the node report the invalid name.
         if re.fullmatch(r"[!-~]{1,256}", call.tenant):
             headers["pemba-tenant"] = call.tenant
+
         return Attempt(rounds.node, f"/{call.method}", headers, body, rounds.attempt_deadline(), is_stream)
 
     async def _call_key_function(self, function: Callable[[], str | Awaitable[str]], call: Call) -> str:
@@ -172,6 +179,7 @@ class Transport:
         if abs(now - self.probe_wait_start) < _HOME_PROBE_INTERVAL:
             return
         self.probe_wait_start = now
+
         # Give the probe half of the remaining time, because calls to a slower node would be hedged.
         copy = Attempt(self.nodes[self._home], attempt.path, attempt.headers, attempt.body, (now + attempt.deadline) / 2, attempt.is_stream)
 
@@ -190,9 +198,11 @@ class Transport:
         self._probe_home(call, first)
         if call.retry_mode != "until_timeout" or first.node.is_edge or len(self.nodes) == 1:
             return await self._perform(call, first)
+
         hedges: list[Hedge] = []
         first.slow_at = (time.monotonic() + first.deadline) / 2
         first.on_slow = lambda: hedges.append(Hedge(self.io, first, rounds.other_nodes(), lambda second: self._perform(call, second), rounds.next_backoff))
+
         try:
             outcome = await self._perform(call, first)
             for hedge in hedges:
@@ -204,6 +214,7 @@ class Transport:
             raise
         finally:
             first.on_slow = None
+
         outcome.attempt.slow_at = math.inf
         return outcome
 
@@ -215,6 +226,7 @@ class Transport:
             if response.status != 200:
                 raise response_error(attempt.node.url, response.status, response.retry_after, await response.read_all())
             call.may_have_applied = attempt.may_have_applied = True
+
             if not attempt.is_stream:
                 return Outcome(attempt, value=json.loads(await response.read_all()))
             lines, rest = await _read_lines(response, b"")
@@ -367,12 +379,14 @@ class _Rounds:
         transport, call = self._transport, self.call
         if self._turn == "edge" and await self._leave_edge(error):
             return
+
         is_final = attempt.has_delivered and not resumes or call.retry_mode == "once" and attempt.may_have_applied
         if attempt.has_delivered and error.code == "deadline_exceeded" and self._turn == "cluster" and len(transport.nodes) > 1:
             # A stream that stalls midway is not hedged, so the other nodes get one more timeout.
             call.restart()
         if error.reason == "RATE_LIMIT_EXCEEDED" and not is_final:
             return await self._await_rate_limit(error)
+
         # A node ends a stream when its key expires. Retry, because the key function may return a new key.
         needs_new_key = attempt.has_delivered and error.code == "unauthenticated" and callable(transport.key)
         if not error.is_temporary and not needs_new_key:

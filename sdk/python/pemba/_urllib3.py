@@ -44,6 +44,7 @@ class BlockingIO(IO):
         pool = pools.by_node.get(node) or pools.by_node.setdefault(node, self._new_pool(node))
         # A proxy gets the whole URL, unless it only provides a tunnel for TLS.
         prefix = node.url if node.proxy and node.url.startswith("http:") else urlsplit(node.url).path
+
         previous = current_attempt.set(attempt)
         try:
             response = pool.urlopen(
@@ -220,12 +221,14 @@ class _HTTPConnection(urllib3.connection.HTTPConnection):
             thread.start()
         except RuntimeError:  # Python cannot start threads during shutdown.
             contextvars.copy_context().run(run)
+
         try:
             while thread.is_alive():
                 thread.join(_next_wait(attempt))
         except BaseException:
             is_abandoned = True
             raise
+
         if errors:
             raise errors.pop()
         # With gevent, this greenlet keeps running in a forked child.

@@ -46,6 +46,7 @@ async def connect_safely(connect: Callable[[Callable[[], Any]], Coroutine[Any, A
         task.add_done_callback(_discard)
         await asyncio.wait([task])
         raise
+
     transport, protocol = task.result()
     # The connection may have closed while the loop ran, which aiohttp does not expect.
     if not protocol.is_connected():

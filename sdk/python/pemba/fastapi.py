@@ -42,6 +42,7 @@ async def authorize(
         raise HTTPException(401)
     if not is_valid_id(check.object.id) or not is_valid_id(check.subject.id):
         raise HTTPException(400)
+
     try:
         is_allowed = await client.check(check, tenant=tenant, headers=headers, consistency=consistency, contextual_tuples=contextual_tuples)
     except PembaError as error:

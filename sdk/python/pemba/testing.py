@@ -79,6 +79,7 @@ class Node:
         self._import_command: list[str] = []
         self._cleanup = ExitStack()
         self._is_closed = False
+
         path = Path(file).absolute() if file else None
         if url := url or os.environ.get("PEMBA_TEST_URL"):
             self.url = url if "://" in url else f"http://{url}"
@@ -114,6 +115,7 @@ class Node:
         """Starts a node, and returns its URL when it is ready."""
         command = [self._find_binary(), "serve", "--testing", "--exit-on-eof", f"--load={file}", "--listen=127.0.0.1:0", "--admin-addr=off"]
         command += ["--shutdown-timeout=0", "--log-level=error"]
+
         with tempfile.TemporaryFile() as log, ExitStack() as cleanup:
             try:
                 # Start the node in its own session, so that a signal to our process group does not kill it before it has deleted its data.
@@ -123,6 +125,7 @@ class Node:
             cleanup.enter_context(process)
             # Closing the pipe is not enough if a forked child has inherited it.
             cleanup.callback(process.terminate)
+
             assert process.stdout
             watchdog = threading.Timer(_TIMEOUT, process.kill)
             watchdog.start()
@@ -135,6 +138,7 @@ class Node:
             finally:
                 watchdog.cancel()
                 watchdog.join()
+
             log.seek(0)
             output = log.read().decode(errors="replace") or f"it exited silently, or was not ready within {_TIMEOUT} seconds"
         raise SetupError(f"{command[0]} did not start (exit status {status}):\n{output}")
@@ -163,6 +167,7 @@ class Node:
             if error.code != "unauthenticated":
                 raise SetupError(f"cannot create a test tenant at {self.url}: {error}") from None
             caller = {}
+
         # Only a test node confines a random key to a tenant. Other nodes reject the key or ignore it.
         name, _, digest = caller.get("name", "").partition("@")
         if caller.get("credentialType") != "CREDENTIAL_TYPE_KEY" or caller.get("tenants") != [name]:

@@ -16,6 +16,7 @@ export function split(items: readonly object[]): object[][] {
     const text = JSON.stringify(item);
     // A character that is not ASCII takes at most three bytes.
     const size = /[^ -~]/.test(text) ? 3 * text.length : text.length;
+
     const last = parts.at(-1);
     bytes += size;
     if (last && last.length < MAX_BATCH && bytes <= MAX_BYTES) {

@@ -186,12 +186,14 @@ export class Client {
     const { urls, key, edge, edgeKey, headers, insecure, tenant: _, timeoutMs, readYourWrites, merge, fetch: custom, edgeFetch, ...rest } = config;
     model.rejectUnknown("the configuration", rest);
     if (headers !== undefined && typeof headers !== "function") throw new TypeError("the headers of a client must be a function that returns them");
+
     const { send, canMerge } = new.target.runtime;
     const sendWith = (given: typeof fetch | undefined): Send => (given ? (request) => sendWithFetch(request, given) : send);
     this.#transport = new Transport(urls, key, insecure === true, sendWith(custom), { url: edge, key: edgeKey, send: sendWith(edgeFetch) });
     if (custom && !edgeFetch && edge?.startsWith("https:")) {
       throw new TypeError("fetch applies only to the cluster; also set edgeFetch to a function that trusts the edge's certificate");
     }
+
     // Merging calls the key function, which may depend on the cluster. Queries to the edge must work while the cluster is down.
     const defersKey = typeof key === "function" && this.#transport.edge !== undefined;
     this.#merger = merge && canMerge && !defersKey ? new Merger(this.#transport) : undefined;
@@ -228,12 +230,14 @@ export class Client {
       if (response.results?.length !== items.length || !response.consistencyToken) throw noDecision();
       return response;
     };
+
     const method = "PermissionService/BatchCheck";
     if (!first) {
       // Validate the options even for an empty batch, so that a bug shows up before there is any data.
       const { consistency = "any" } = options;
       return this.#read(method, { ...options, consistency }, async () => ({ results: [], consistencyToken: undefined }));
     }
+
     const { call, request, results, consistencyToken } = await this.#read(method, options, async (read) => ({ ...read, ...(await sendBatch(read, first)) }));
     for (const items of others) {
       const response = await sendBatch({ call, request: { ...request, consistency: { exactly: consistencyToken } } }, items);
@@ -274,6 +278,7 @@ export class Client {
   async review(query: ReviewQuery, options: ReadOptions = {}): Promise<wire.ReviewResponse> {
     const fields = model.encodeReviewQuery(query);
     const timeoutMs = options.timeoutMs ?? this.#timeoutMs ?? REVIEW_TIMEOUT_MS;
+
     const review = await this.#read("ReviewService/Review", { ...options, timeoutMs }, async ({ call, request }) => {
       try {
         // Prefer a single response, which is either complete or an error. Stream the review only if it is too large for one response.
@@ -332,6 +337,7 @@ export class Client {
    */
   async rowFilter(query: Omit<ObjectQuery, "idPrefix">, all: RowFilterOptions): Promise<RowFilter> {
     if ("idPrefix" in query) throw new TypeError("a row filter has no idPrefix; restrict it with the option within");
+
     const { columns: given, within, maxValues, ...options } = all;
     const { type, ...rest } = query;
     const columns = validateColumns(given);
@@ -340,6 +346,7 @@ export class Client {
       columns: [...columns.keys()].filter((name) => name !== "id").sort(),
       within: "within" in all ? encodeWithin(within) : undefined,
     };
+
     const response = await this.#read("PermissionService/GetRowFilter", options, ({ call, request }) =>
       this.#transport.unary<wire.GetRowFilterResponse>(call, { ...request, ...fields }));
     const consistency = options.consistency === "latest" ? "latest" : { atLeast: response.consistencyToken };
@@ -363,17 +370,20 @@ export class Client {
     if (request.updates.length + request.preconditions.length === 0) {
       return { consistencyToken: undefined, created: 0, changed: 0, deleted: 0, unchanged: 0 };
     }
+
     for (let mayAdjustClock = !givenId; ; mayAdjustClock = false) {
       const requestId = givenId || newRequestId(Date.now() + this.#clockOffsetMs);
       try {
         const { consistencyToken, counts } = await this.#transport.unary<wire.WriteResponse>(call, { ...request, requestId });
         if (!consistencyToken || !counts) throw endedEarly();
+
         this.#tokens?.record(call.tenant, consistencyToken);
         const { created, changed, deleted, unchanged } = counts;
         return { consistencyToken, created: Number(created), changed: Number(changed), deleted: Number(deleted), unchanged: Number(unchanged) };
       } catch (error) {
         if (!(error instanceof PembaError)) throw error;
         if (call.mayHaveApplied && !isConclusive(error)) throw unknownOutcome(error, `retry the write with the request ID ${requestId}`, requestId);
+
         // No attempt took effect, so it is safe to use a new request ID. If the node rejected the ID's timestamp, the error contains the
         // cluster's time.
         const clusterTime = Date.parse(error.metadata["cluster_time"] ?? "");
@@ -395,6 +405,7 @@ export class Client {
     const timeoutMs = options.timeoutMs ?? this.#timeoutMs ?? IDLE_TIMEOUT_MS;
     const call: Call = { ...this.#call("TupleService/DeleteMatching", { ...options, timeoutMs }, reason), retryMode: "once" };
     const request = { tenant: call.tenant, filter: model.encodeFilter(filter), allowBroadFilter };
+
     try {
       let last: wire.DeleteMatchingResponse | undefined;
       for await (last of this.#transport.stream<wire.DeleteMatchingResponse>(call, request)) {
@@ -423,6 +434,7 @@ export class Client {
     const request = { object: model.encodeObject(object), allowAccessGain, dryRun };
     const timeoutMs = options.timeoutMs ?? this.#timeoutMs ?? REVIEW_TIMEOUT_MS;
     const call: Call = { ...this.#call("TupleService/DeleteObject", { ...options, timeoutMs }, reason), retryMode: dryRun ? undefined : "once" };
+
     try {
       const parts: wire.DeleteObjectResponse[] = [];
       for await (const part of this.#transport.stream<wire.DeleteObjectResponse>(call, { ...request, tenant: call.tenant })) parts.push(part);
@@ -445,19 +457,23 @@ export class Client {
     if (startToken !== undefined && !startToken) throw new TypeError("startToken is empty; omit it to watch from now");
     const call: Call = { ...this.#call("TupleService/Watch", { ...options, timeoutMs: options.timeoutMs ?? IDLE_TIMEOUT_MS }), retryMode: "forever" };
     const request = { tenant: call.tenant, filter: filter && model.encodeFilter(filter) };
+
     // A revision may span several messages, and only the last one has a token. A resumed stream resends the whole revision.
     let parts: wire.WatchResponse[] = [];
     const resume = () => {
       parts = [];
       return { ...request, startToken };
     };
+
     for await (const part of this.#transport.stream<wire.WatchResponse>(call, resume)) {
       parts.push(part);
       if (!part.consistencyToken) continue;
+
       const changes = parts.flatMap((p) => p.changes).map((c) => ({ deleted: c.operation === "OPERATION_DELETED", tuple: model.decodeTuple(c.tuple!) }));
       const schemaChanged = parts.some((p) => p.schemaChanged);
       startToken = part.consistencyToken;
       parts = [];
+
       if (changes.length > 0 || schemaChanged || heartbeats) {
         const metadata = part.metadataJson ? model.decodeContext(part.metadataJson) : undefined;
         yield { consistencyToken: part.consistencyToken, changes, schemaChanged, metadata };
@@ -558,17 +574,21 @@ export class Client {
     call: Call, consistency: Consistency | undefined, run: (consistency: object) => Promise<T>, discard?: (result: T) => Promise<unknown>,
   ): Promise<T> {
     if (consistency !== undefined) return run(model.encodeConsistency(consistency));
+
     const { tenant } = call;
     for (let unconfirmed = 0, withoutToken: Consistency = "any"; ; withoutToken = "latest") {
       const tokens = this.#tokens?.all(tenant) ?? [];
       const [token, newer] = tokens.slice(Math.min(unconfirmed, tokens.length - 1));
+
       // Bypass the edge while testing an old token. An edge that still has the old history would accept it, which would delay reporting
       // lost writes.
       call.skipsEdge = newer !== undefined;
       if (!this.#tokens || !token) return run(model.encodeConsistency(withoutToken));
+
       try {
         const result = await run({ atLeast: token });
         if (!newer) return result;
+
         await discard?.(result);
         const [responseToken] = TOKEN_PATHS.flatMap((path) => lookUp(result, path));
         if (!this.#tokens.confirm(tenant, token, responseToken)) unconfirmed++;
@@ -589,6 +609,7 @@ export class Client {
       } catch (error) {
         if (!(error instanceof PembaError && error.reason === "RESPONSE_TOO_LARGE" && "subjectType" in fields)) throw error;
       }
+
       // No limit divides the exceptions to a wildcard, so their page may have to be streamed.
       const parts: (Page & wire.ListSubjectsResponse)[] = [];
       for await (const part of this.#transport.stream<(typeof parts)[number]>(call, { ...request, ...fields })) parts.push(part);
@@ -674,11 +695,13 @@ function encodeWrite(write: Write) {
     reason: _reason, requestId: _requestId, ...rest
   } = write;
   model.rejectUnknown("a write", rest);
+
   const contextualTuples = given.map(model.encodeTuple);
   const checks = [...ifAllowed].map((check) => ({ allowed: { ...model.encodeCheck(check), contextualTuples } }));
   if (checks.length === 0 && "ifAllowed" in write) throw new TypeError("ifAllowed has no checks; omit it to write without a check");
   if (checks.length === 0 && contextualTuples.length > 0) throw new TypeError("the contextual tuples of a write need a check in ifAllowed");
   if ("ifUnchangedSince" in write && !ifUnchangedSince) throw new TypeError("ifUnchangedSince has no token; omit it to write without that condition");
+
   const updates = (operation: string, tuples: readonly Tuple[] = []) => tuples.map((tuple) => ({ operation, tuple: model.encodeTuple(tuple) }));
   return {
     updates: [

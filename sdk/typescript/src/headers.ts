@@ -26,6 +26,7 @@ export function addHeaders(target: Record<string, string>, headers: CallHeaders 
   if (Object.prototype.toString.call(headers) !== "[object Object]" || Symbol.iterator in headers) {
     throw new TypeError(`headers must be a plain object, such as { "x-request-id": id }`);
   }
+
   for (const [given, value] of Object.entries(headers)) {
     const name = given.toLowerCase();
     if (!/^[\w!#$%&'*+.^`|~-]+$/.test(given)) throw new TypeError(`${JSON.stringify(given)} is not the name of a header`);

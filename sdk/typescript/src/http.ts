@@ -45,6 +45,7 @@ export function sendWithFetch({ node, path, headers, body, isStream }: HttpReque
     const response = await send(node.origin + path, { method: "POST", headers, body, signal: controller.signal, redirect: "manual" });
     const head = { status: response.status, retryAfter: response.headers.get("retry-after") ?? undefined };
     if (!isStream || response.status !== 200 || !response.body) return { ...head, body: await response.text() };
+
     const reader = response.body.getReader();
     const decoder = new TextDecoder();
     const read = () => reader.read().then(({ done, value }) => (done ? undefined : decoder.decode(value, { stream: true })));

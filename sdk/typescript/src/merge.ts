@@ -28,6 +28,7 @@ export class Merger {
   async check(call: Call, scope: object, item: object): Promise<CheckResult | undefined> {
     const key = await this.transport.keyFor(call);
     const shared = JSON.stringify([key, call.headers, scope]);
+
     let batch = this.#open.get(shared);
     if (!batch || batch.length === MAX_BATCH) {
       const waiters: Waiter[] = (batch = []);
@@ -38,6 +39,7 @@ export class Merger {
         else void this.#send(key, scope, waiters);
       });
     }
+
     return new Promise((resolve, reject) => batch.push({ call, item, resolve, reject }));
   }
 
@@ -47,6 +49,7 @@ export class Merger {
     // The header makes the node reject an expensive check, which would delay the others.
     const headers = { ...first.headers, "pemba-cheap-only": "1" };
     const call = { ...first, method: "pemba.v1.PermissionService/BatchCheck", deadline, key, headers, isMerged: true };
+
     try {
       const items = waiters.map((waiter) => waiter.item);
       const { results, consistencyToken } = await this.transport.unary<wire.BatchCheckResponse>(call, { ...scope, items });

@@ -56,6 +56,7 @@ function send({ node, path, headers, body, isStream, isSingleAttempt }: HttpRequ
       if (!isAborted) closeUnused();
       reject(error);
     });
+
     request.on("response", (message) => {
       const status = message.statusCode!;
       const retryAfter = message.headers["retry-after"];
@@ -65,6 +66,7 @@ function send({ node, path, headers, body, isStream, isSingleAttempt }: HttpRequ
         resolve({ status, retryAfter, body: "", read: async () => (await pieces.next()).value });
         return;
       }
+
       let text = "";
       message.on("data", (piece) => (text += piece)).on("end", () => resolve({ status, retryAfter, body: text }));
     });
@@ -76,6 +78,7 @@ function send({ node, path, headers, body, isStream, isSingleAttempt }: HttpRequ
     request.destroy();
     if (isSuspect) closeUnused();
   }
+
   return { response, mayBeSent: () => isConnected, abort };
 }
 

@@ -78,12 +78,14 @@ export class RowFilter {
     for (const [name, { sql }] of this.#columns) {
       if (!sql || typeof sql !== "string") throw new TypeError(`the column "${name}" has no SQL expression; set its property "sql" to a string`);
     }
+
     const values: (Value | string)[] = [...before];
     const bind = (value: string) => {
       values.push(value);
       return dialect === "postgresql" ? `$${values.length}` : "?";
     };
     const test = (column: string, ids: string[]) => renderIn(dialect, this.#columns.get(column)!, ids, bind);
+
     const text = this.fold({
       in: test,
       // Use IS NOT TRUE, because NOT would drop the rows for which the test is NULL.

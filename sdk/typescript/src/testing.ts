@@ -110,11 +110,13 @@ async function createTenant(url: string): Promise<{ tenant: TestTenant; digest: 
     if (cause instanceof PembaError && cause.code === "unauthenticated") return undefined;
     throw new Error(`cannot create a test tenant at ${url}: ${cause.message}`, { cause });
   });
+
   // Only a test node confines a random key to a tenant. Other nodes reject the key or ignore it.
   const [name, digest] = (caller?.name ?? "").split("@");
   if (caller?.credentialType !== "CREDENTIAL_TYPE_KEY" || caller.tenants.length !== 1 || caller.tenants[0] !== name) {
     throw new Error(`refusing to run tests against ${url}, because that node was not started with --testing`);
   }
+
   const { protocol, hostname, port } = new URL(url);
   const [security, defaultPort] = protocol === "https:" ? ["PEMBA_TLS", 443] : ["PEMBA_INSECURE", 80];
   const env = { ...cleanEnv(), PEMBA_ADDR: `${hostname}:${port || defaultPort}`, PEMBA_KEY: key, [security]: "true" };
@@ -159,6 +161,7 @@ class Command {
       });
     });
     clearTimeout(watchdog);
+
     if (this.#child.stdin.writableEnded) throw new Error("the test node is closed");
     if (!address) throw new Error(`${this.#child.spawnfile} did not start:\n${this.output || "it exited silently"}`);
     for (const handle of this.#handles()) handle.unref();

@@ -66,6 +66,7 @@ export class WriteTokens {
 function parse(token: string): Position {
   const isKnown = /^pt1_[\w-]+$/.test(token) && token.length % 4 !== 1;
   const bytes = isKnown ? atob(token.slice(4).replaceAll("-", "+").replaceAll("_", "/")) : "";
+
   const numbers: bigint[] = [];
   let [value, shift] = [0n, 0n];
   for (const character of bytes.slice(16, -4)) {
@@ -76,6 +77,7 @@ function parse(token: string): Position {
     numbers.push(value);
     [value, shift] = [0n, 0n];
   }
+
   const [ofCluster = 0n, ofTenant = 0n, revision = 0n] = numbers;
   return { token, cluster: bytes.slice(0, 16), incarnations: (ofCluster << 64n) | ofTenant, revision };
 }

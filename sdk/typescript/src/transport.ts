@@ -151,6 +151,7 @@ export class Transport {
   async *stream<Message>(call: Call, request: object | (() => object | undefined)): AsyncGenerator<Message, void> {
     const rounds = new Rounds(this, call);
     const canResume = typeof request === "function";
+
     for (let next, hasBegun = false; (next = canResume ? request() : request); ) {
       const body = JSON.stringify(next);
       const key = await rounds.prepare();
@@ -162,6 +163,7 @@ export class Transport {
         await rounds.retry(outcome.error);
         continue;
       }
+
       const { attempt, value: { messages, first } } = outcome;
       const { url } = attempt.node;
       let hasDelivered = false;
@@ -179,6 +181,7 @@ export class Transport {
       } catch (cause) {
         const error = attempt.fail(cause);
         if (hasBegun && !canResume) throw error;
+
         // A node ends a stream when its key expires. Retry, because the key function may return a new key.
         if (hasDelivered && error.code === "unauthenticated" && typeof this.#key === "function") continue;
         if (hasDelivered && error.code === "deadline_exceeded") rounds.extend();
@@ -227,10 +230,12 @@ class Watchdog {
     if (call.signal?.aborted) throw canceled(call);
     if (timeoutMs <= 0) throw this.#timeout();
     call.signal?.addEventListener("abort", this.#cancel);
+
     if (!onSlow) {
       this.start(timeoutMs);
       return;
     }
+
     // Use a single timer for both hedging and the deadline, so that hedging adds no cost to a fast call.
     this.#timer = setTimeout(() => {
       if (this.#interruption) return;
@@ -299,10 +304,12 @@ class Attempt extends Watchdog {
     if (key) headers["authorization"] = `Bearer ${key}`;
     // Proxies route by this header. If the tenant name is not valid in a header, omit it and let the node report the invalid name.
     if (/^[!-~]{1,256}$/.test(call.tenant)) headers["pemba-tenant"] = call.tenant;
+
     this.#exchange = node.send({ node: node.address, path: node.prefix + call.method, headers, body, isStream, isSingleAttempt: call.retryMode === "once" });
     this.#isOpen = true;
     const response = await this.wait(this.#exchange.response);
     this.#isOpen = response.read !== undefined;
+
     if (response.status !== 200) throw responseError(node.url, response);
     call.mayHaveApplied = true;
     return response;
@@ -314,12 +321,14 @@ class Attempt extends Watchdog {
       const parts = piece.split("\n");
       parts[0] = rest + parts[0];
       rest = parts.pop()!;
+
       for (const line of parts) {
         const { result, error }: { result?: Message; error?: Failure } = JSON.parse(line);
         if (!result) throw failureError(this.node.url, error!);
         yield result;
       }
     }
+
     this.#isOpen = false;
     if (rest) throw new Error("the response ends within a line");
   }
@@ -385,6 +394,7 @@ class Hedge<T> {
         this.#winner = outcome;
         return this.first.expire();
       }
+
       const { error } = outcome;
       if (error?.reason) this.lastRejection = error;
       const delayMs = count % others.length === 0 ? backoffMs(count / others.length) : 0;
@@ -421,6 +431,7 @@ class Edge {
     const limitMs = Math.min(EDGE_PROBE_MS, (call.deadline - start) / 4);
     if (limitMs <= 0 || start < this.#nextProbe) return;
     this.#nextProbe = start + limitMs;
+
     // With "once", the probe gets a new connection, and so does not queue behind other requests.
     const attempt = new Attempt({ ...call, method: "healthz", tenant: "", retryMode: "once" }, this.node, limitMs);
     try {
@@ -433,6 +444,7 @@ class Edge {
     } finally {
       attempt.end();
     }
+
     const end = performance.now();
     this.#nextProbe = this.isDown ? end + EDGE_COOLDOWN_FACTOR * Math.min(end - start, limitMs) : 0;
   }
@@ -487,9 +499,11 @@ class Rounds {
       const shareMs = Math.min(remainingMs / 2, this.#edgeFailures > 0 ? Infinity : EDGE_WAIT_MS);
       return new Attempt(call, this.#edge.node, this.#turn === "edge" && !this.#hasEdgeRejected ? shareMs : remainingMs).run(perform);
     }
+
     this.transport.probeHome(call, perform);
     const index = this.#index;
     if (nodes.length === 1 || call.retryMode) return new Attempt(call, nodes[index]!, remainingMs).run(perform);
+
     let hedge: Hedge<T> | undefined;
     const first: Attempt = new Attempt(call, nodes[index]!, remainingMs, () => {
       hedge = new Hedge(first, [...nodes.slice(index + 1), ...nodes.slice(0, index)], perform);
@@ -535,10 +549,12 @@ class Rounds {
       if (await this.#leaveEdge(error)) return;
       this.#hasEdgeRejected = true;
     }
+
     if (!error.isTemporary) throw error;
     if (error.reason) this.#lastRejection = error;
     const delayMs = error.reason === "RATE_LIMIT_EXCEEDED" ? this.#delayForRateLimit(error) : this.#delayForNextNode(error);
     if (this.#remainingMs <= delayMs + MIN_BACKOFF_MS) throw this.#lastRejection ?? error;
+
     await sleep(call, delayMs);
     if (call.retryMode === "forever") call.deadline = performance.now() + call.timeoutMs;
     else if (this.#remainingMs <= 0) throw this.#lastRejection ?? error;

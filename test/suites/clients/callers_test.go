@@ -47,6 +47,7 @@ func TestCallers(t *testing.T) {
 		keys += keyLine("slow"+strings.ToLower(name), "rate-limit=2") + keyLine("expiring"+strings.ToLower(name), "")
 	}
 	keysFile := harness.WriteFile(t, filepath.Join(dir, "keys"), keys)
+
 	var mu sync.Mutex // guards keys and their file
 	removeKey := func(name string) {
 		mu.Lock()
@@ -54,6 +55,7 @@ func TestCallers(t *testing.T) {
 		keys = strings.Replace(keys, keyLine(name, ""), "", 1)
 		harness.NoError(t, os.Rename(harness.WriteFile(t, keysFile+".new", keys), keysFile))
 	}
+
 	decisions := filepath.Join(dir, "decisions")
 	c := startSingle(t, "pk1_admin", "--data-dir", filepath.Join(dir, "data"), "--keys-file", keysFile, "--decision-log", decisions)
 
@@ -61,6 +63,7 @@ func TestCallers(t *testing.T) {
 		s := startSession(t, c, name)
 		s.reset(t)
 		s.store("document:plan#viewer@user:ann")
+
 		// wantLogged fails the test unless the decision on a document is logged with the given text.
 		wantLogged := func(document, want string) {
 			t.Helper()
@@ -85,6 +88,7 @@ func TestCallers(t *testing.T) {
 			s.want("check "+key+"-document view ann", "denied false")
 			wantLogged(key+"-document", `"`+key+`"`)
 		}
+
 		harness.WriteFile(t, keyFile, "")
 		if got := s.roundTrip("check plan view ann"); got != "error" && got != "refused" {
 			t.Errorf("got %q without a key, want an error of the client itself", got)
@@ -99,6 +103,7 @@ func TestCallers(t *testing.T) {
 		s.change("delete", "document:watched#viewer@user:ben")
 		s.send("watch " + start + " 2")
 		harness.Eventually(t, "the watch delivers a change", func() bool { return strings.Contains(s.proxy.Responses(), "watched") })
+
 		harness.WriteFile(t, keyFile, "pk1_first")
 		s.proxy.TakeRequests()
 		removeKey(expiring)
@@ -107,6 +112,7 @@ func TestCallers(t *testing.T) {
 			requests += s.proxy.TakeRequests()
 			return tokenPattern.MatchString(requests)
 		})
+
 		s.change("touch", "document:watched#viewer@user:ben")
 		s.wantResult("the watch", "+0 -1, +1 -0")
 
@@ -116,6 +122,7 @@ func TestCallers(t *testing.T) {
 		for _, document := range documents {
 			wantLogged(document, `"req-`+document+`"`)
 		}
+
 		const traceID = "4bf92f3577b34da6a3ce929d0e0e4736"
 		s.want("traced 00-"+traceID+"-00f067aa0ba902b7-01 traced ann", "false")
 		wantLogged("traced", traceID)
@@ -129,6 +136,7 @@ func TestCallers(t *testing.T) {
 			s.want("objects ann", "plan")
 			s.want("purge none", "-0 TOKEN")
 		}
+
 		// The batch exhausts the key's rate limit for minutes, which is longer than the next call can wait.
 		s.want("many ann 1000", "1000 0 TOKEN")
 		s.connectWith(30, slowKey)
@@ -144,6 +152,7 @@ func TestLostWrites(t *testing.T) {
 	reads := [][2]string{
 		{"check plan view eve", "allowed true"}, {"batch eve plan/view", "true"}, {"objects eve", "plan"}, {"subjects plan", "eve=allowed"},
 	}
+
 	// Each client has several sessions: one that loses no write, one that only reads after the loss, and one
 	// per read command that writes before it reads.
 	sessions := map[string][]*session{}
@@ -155,6 +164,7 @@ func TestLostWrites(t *testing.T) {
 			sessions[name] = append(sessions[name], s)
 		}
 	}
+
 	archive, restoredDir := filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
 	process.Run(t, process.Pemba(t, "backup", "--addr", old.addrs[0], "--out", archive))
 	process.Run(t, process.Pemba(t, "restore", archive, "--data-dir", restoredDir))
@@ -167,6 +177,7 @@ func TestLostWrites(t *testing.T) {
 			if i > 0 {
 				s.want("write delete plan eve", "+0 -1 TOKEN")
 			}
+
 			s.proxy.Redirect(restored.addrs...)
 			read := reads[max(i-2, 0)]
 			if i != 1 {
@@ -180,10 +191,12 @@ func TestLostWrites(t *testing.T) {
 				s.proxy.Redirect(restored.addrs...)
 				s.want("write create list ann", "+1 -0 TOKEN")
 			}
+
 			if i > 0 {
 				s.want(read[0], loss)
 			}
 			s.want(read[0], read[1])
+
 			token := s.want("write delete plan eve", "+0 -1 TOKEN")
 			s.proxy.TakeRequests()
 			s.want("check plan view eve", "denied false")

@@ -315,6 +315,7 @@ func TestLostWritesBesideAnEdge(t *testing.T) {
 			sessions[name] = append(sessions[name], s)
 		}
 	}
+
 	archive, restoredDir := filepath.Join(dir, "backup"), filepath.Join(dir, "restored")
 	process.Run(t, process.Pemba(t, "backup", "--addr", old.addrs[0], "--out", archive))
 	process.Run(t, process.Pemba(t, "restore", archive, "--data-dir", restoredDir))
@@ -327,10 +328,12 @@ func TestLostWritesBesideAnEdge(t *testing.T) {
 			e := s.startEdge(old.addrs, "-", "--max-staleness", "1h")
 			s.connect(120)
 			s.awaitEdge(e)
+
 			if i > 0 {
 				s.want("write delete plan eve", "+0 -1 TOKEN")
 				s.want("check plan view eve", "denied false")
 			}
+
 			s.proxy.Redirect(restored.addrs...)
 			switch i {
 			case 0:
@@ -350,6 +353,7 @@ func TestLostWritesBesideAnEdge(t *testing.T) {
 					return got == loss
 				})
 			}
+
 			s.want("check plan view eve", "allowed true")
 			s.want("objects eve", "plan")
 			e.Kill()

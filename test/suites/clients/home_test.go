@@ -41,6 +41,7 @@ func (s *session) wantReturnHome(command, want string) {
 		isDown, isHanging    atomic.Bool
 		toHome, toOtherNodes atomic.Int32
 	)
+
 	hangEnded, node, ctx := make(chan struct{}), s.cluster.addrs[0], s.t.Context()
 	s.proxy = faultproxy.Start(s.t, node, node, node)
 	s.proxy.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
@@ -52,6 +53,7 @@ func (s *session) wantReturnHome(command, want string) {
 			toOtherNodes.Add(1)
 			return false
 		}
+
 		fails := isDown.Load()
 		toHome.Add(1)
 		if isHanging.Load() {
@@ -62,6 +64,7 @@ func (s *session) wantReturnHome(command, want string) {
 		}
 		return fails && maintenancePage(nil, w)
 	})
+
 	s.connectWith(int(timeout.Seconds()), "-")
 	s.want(command, want)
 	isDown.Store(true)
@@ -77,6 +80,7 @@ func (s *session) wantReturnHome(command, want string) {
 	if took := time.Since(start); took >= timeout/2 {
 		s.t.Errorf("%s: the calls took %v, want them not to wait for the node that hangs", command, took)
 	}
+
 	// The event loop of AsyncPython runs only during a command.
 	harness.Eventually(s.t, "the client probes its home node", func() bool { return s.roundTrip(command) == want && toHome.Load() > 0 })
 	close(hangEnded)

@@ -152,10 +152,12 @@ func (c *listCase) verify(text string) error {
 	} else if hasFailed {
 		return nil
 	}
+
 	var output listOutput
 	if err := json.Unmarshal([]byte(text), &output); err != nil {
 		return err
 	}
+
 	listed := map[string]listResult{}
 	for _, r := range output.Results {
 		_, isRepeated := listed[r.ID]
@@ -164,6 +166,7 @@ func (c *listCase) verify(text string) error {
 		}
 		listed[r.ID] = r
 	}
+
 	omitted, missing := 0, []string{}
 	for id, check := range c.checks {
 		want := outcomeOf(check.Decision, check.Err)
@@ -171,6 +174,7 @@ func (c *listCase) verify(text string) error {
 			want, missing = "denied", append(missing, check.MissingContext...)
 			omitted++
 		}
+
 		got := "denied"
 		wildcard, hasWildcard := listed[tuple.Wildcard]
 		isExcluded := slices.Contains(wildcard.Excluded, id)
@@ -179,6 +183,7 @@ func (c *listCase) verify(text string) error {
 		} else if hasWildcard && !isExcluded {
 			got = wildcard.Outcome
 		}
+
 		if got != want {
 			return fmt.Errorf("the list says that %s is %s, want %s", id, got, want)
 		}
@@ -186,6 +191,7 @@ func (c *listCase) verify(text string) error {
 			return fmt.Errorf("%s is %s, and is an exception: %t", id, want, isExcluded)
 		}
 	}
+
 	if q.Limit == 0 {
 		return nil
 	}
@@ -193,6 +199,7 @@ func (c *listCase) verify(text string) error {
 	if _, isOfSubjects := c.checks[unknownID]; output.Omitted > omitted || (output.Omitted < omitted && (!isOfSubjects || output.Omitted == 0)) {
 		return fmt.Errorf("got %d omitted results, want %d", output.Omitted, omitted)
 	}
+
 	slices.Sort(missing)
 	slices.Sort(output.Missing)
 	if got, want := slices.Compact(output.Missing), slices.Compact(missing); !slices.Equal(got, want) {
@@ -231,6 +238,7 @@ func randomLists(t *testing.T, admin *client.Client, r *rand.Rand, tenant string
 	s := randomSchema(r)
 	harness.Must(admin.CreateTenant(t.Context(), tenant))
 	harness.Must(admin.WriteSchema(t.Context(), client.WriteSchemaRequest{Tenant: tenant, Schema: schemapkg.Print(s)}))
+
 	write := client.WriteRequest{Tenant: tenant}
 	for _, stored := range random.Tuples(r, s, 250, false) {
 		if !stored.ExpireTime.IsZero() {
@@ -243,11 +251,13 @@ func randomLists(t *testing.T, admin *client.Client, r *rand.Rand, tenant string
 		return nil
 	}
 	token := harness.Must(admin.Write(t.Context(), write)).ConsistencyToken
+
 	base := listQuery{Tenant: tenant, Token: token, SubjectType: s.Definitions[0].Name, Context: random.Context(r, s)}
 	var ids []string
 	for _, o := range random.Objects("") {
 		ids = append(ids, o.ID)
 	}
+
 	// add adds a case for q. It runs one check for each candidate, substituting the candidate for q's empty
 	// field.
 	add := func(q listQuery, candidates []string) {
@@ -259,6 +269,7 @@ func randomLists(t *testing.T, admin *client.Client, r *rand.Rand, tenant string
 				Subject: tuple.Subject{Type: q.SubjectType, ID: cmp.Or(q.SubjectID, id)}, Context: q.Context,
 			})
 		}
+
 		c := listCase{query: q, checks: map[string]client.BatchCheckResult{}}
 		for i, result := range harness.Must(admin.BatchCheck(t.Context(), batch)).Results {
 			c.checks[candidates[i]] = result
@@ -268,6 +279,7 @@ func randomLists(t *testing.T, admin *client.Client, r *rand.Rand, tenant string
 			cases = append(cases, c)
 		}
 	}
+
 	for _, d := range s.Definitions {
 		base.Type = d.Name
 		for _, relation := range d.Relations {
@@ -280,6 +292,7 @@ func randomLists(t *testing.T, admin *client.Client, r *rand.Rand, tenant string
 				add(subjects, append(slices.Clone(ids), unknownID))
 			}
 		}
+
 		if names := s.Permissions(d); len(names) > 0 {
 			permissions := base
 			permissions.ID, permissions.SubjectID = ids[r.IntN(len(ids))], ids[r.IntN(len(ids))]
@@ -293,6 +306,7 @@ func randomLists(t *testing.T, admin *client.Client, r *rand.Rand, tenant string
 func TestRandomLists(t *testing.T) {
 	t.Parallel()
 	c := startSingle(t, "", "--data-dir", filepath.Join(t.TempDir(), "data"))
+
 	var cases []listCase
 	edgeArgs := []string{"serve", "--admin-addr", "off", "--follow", c.addrs[0]}
 	oracletest.ForEachSeed(t, 16, func(seed uint64) {
@@ -306,6 +320,7 @@ func TestRandomLists(t *testing.T) {
 			cases = append(cases, one)
 		}
 	})
+
 	counts := map[string]int{}
 	for _, one := range cases {
 		counts["conditional results"] += one.count("conditional")
@@ -329,16 +344,19 @@ func TestRandomLists(t *testing.T) {
 			}
 		}
 	}
+
 	forEachClient(t, func(t *testing.T, name string) {
 		s := startSession(t, c, name)
 		s.want("connect default 120 - "+c.addrs[0], "ok")
 		compare(t, func(q listQuery) string { return s.roundTrip("list " + string(harness.Must(json.Marshal(q)))) })
 	})
+
 	t.Run("Edge", func(t *testing.T) {
 		edge := c.dial(process.StartNode(t, process.Pemba(t, edgeArgs...)).AwaitReady())
 		defer edge.Close()
 		compare(t, func(q listQuery) string { return orError(listWith(t.Context(), edge, edge, q)) })
 	})
+
 	t.Run("Replica", func(t *testing.T) {
 		replicas := map[string]*replica.Replica{}
 		compare(t, func(q listQuery) string {

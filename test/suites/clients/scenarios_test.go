@@ -383,6 +383,7 @@ func testKilledLeader(t *testing.T, c *cluster) {
 		s.watcher.tenant, s.watcher.proxy = s.writer.tenant, faultproxy.Start(t, c.addrs...).Record()
 		s.watcher.connect(120)
 	}
+
 	// Starting a driver can be slow, so send no write until all drivers are ready. The write could otherwise
 	// time out.
 	for _, s := range trios {
@@ -417,6 +418,7 @@ func testKilledLeader(t *testing.T, c *cluster) {
 			}
 		})
 	}
+
 	started.Wait()
 	c.killLeader(t)
 	isKilled.Store(true)
@@ -425,6 +427,7 @@ func testKilledLeader(t *testing.T, c *cluster) {
 		s.writer.cut()
 		s.watcher.cut()
 	}
+
 	for _, s := range trios {
 		s.writer.wantResult("the repeated write", "+1 -0 TOKEN")
 		if s.writer.isViewer("plan", "eve") {

@@ -27,6 +27,7 @@ func TestSharingExamples(t *testing.T) {
 			cmd := exec.Command(command[0], command[1], "127.0.0.1:0")
 			cmd.Dir, cmd.Env = sharing, append(os.Environ(), "PEMBA_ADDR="+node.AwaitReady())
 			s := service{process.Start(t, cmd).Await(`(http://.+)\n`)}
+
 			for _, step := range []struct {
 				user, method, path string
 				status             int

@@ -100,6 +100,7 @@ func TestGateways_PassOnTheHostAndOnlyWebSocketUpgrades(t *testing.T) {
 	s, backend := newSite(t, timeout), serve(t, echoRouting)
 	forEachSetup(t, func(t *testing.T, g gateway) {
 		addr := g.start(t, s.authAddr, backend)
+
 		// want expects one of the bodies. A rejected request counts as the body "403".
 		want := func(line, header string, bodies ...string) {
 			t.Helper()
@@ -116,6 +117,7 @@ func TestGateways_PassOnTheHostAndOnlyWebSocketUpgrades(t *testing.T) {
 				t.Errorf("%s %q: got %q, want one of %q", line, header, got.body, bodies)
 			}
 		}
+
 		const upgrade = "Connection: Upgrade, HTTP2-Settings\r\nHTTP2-Settings: AAMAAABk\r\nUpgrade: "
 		for _, offer := range []string{"h2c", "H2C", "TLS/1.2", "websocket, h2c", "h2c, websocket", "websocket2", "h2c\r\nUpgrade: h2c"} {
 			want("GET /", upgrade+offer, "app")
@@ -123,11 +125,13 @@ func TestGateways_PassOnTheHostAndOnlyWebSocketUpgrades(t *testing.T) {
 		for _, offer := range []string{"websocket\r\nUpgrade: h2c", "h2c\r\nupgrade: websocket"} {
 			want("GET /", upgrade+offer, "app", "403")
 		}
+
 		const handshake = "Connection: Upgrade\r\nUpgrade: websocket\r\n" + webSocketKey
 		want("GET /socket", handshake, "101")
 		want("GET /socket", "Connection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\n"+webSocketKey, "101")
 		want("GET /feeds/plan", handshake, "401")
 		want("GET /", handshake, "403")
+
 		// Whichever of these headers a client sends, the backend must not see an upgrade that forward-auth has missed.
 		for _, connection := range []string{"keep-alive", "Upgrade", "Upgrade, Sec-WebSocket-Key, Sec-WebSocket-Version", "close\r\nConnection: upgrade"} {
 			for _, more := range []string{"", "\r\nSec-WebSocket-Version:", "\r\nSec-WebSocket-Version: 13\r\n" + webSocketKey} {
@@ -147,9 +151,11 @@ func TestGateways_PassOnTheHostAndOnlyWebSocketUpgrades(t *testing.T) {
 				want("GET /", strings.Replace(name, "-", punctuation, 1)+": zz", "app", "403")
 			}
 		}
+
 		for _, header := range []string{"X_Forwarded_Prefix: /zz", "SCRIPT_NAME: /zz", "Connection: SCRIPT_NAME\r\nSCRIPT_NAME: /zz"} {
 			want("GET /zz/admin", header, "app", "403")
 		}
+
 		want("GET /", "Host: app:8443", "app:8443")
 		want("GET /", "Host: [::1]:8443", "[::1]:8443")
 		if g.isBehindBalancer {

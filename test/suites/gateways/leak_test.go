@@ -93,6 +93,7 @@ func hostileRequest(random *rand.Rand) (line string, headers []string) {
 			"X-Forwarded-Host: internal.example.com\r\nX-Forwarded-Host: app", "X-Forwarded-Host: internal.example.com, app",
 			"Connection: X-Forwarded-Uri, X-Forwarded-Host", "Connection: X-Original-URL\r\nX-Original-URL: /admin")
 	}
+
 	// A request with many disguises is nearly always rejected for one of them. So most of the requests have only one:
 	// an escape in the last segment, a handshake, a forged host, an override or another method.
 	target := pick("/admin", "/documents/salaries", "/files/salaries/body", "/documents/salaries/preview", "/documents/plan", "/public/logo", "/healthz")
@@ -110,6 +111,7 @@ func hostileRequest(random *rand.Rand) (line string, headers []string) {
 	case 4:
 		return pick("POST", "PUT", "PATCH", "DELETE", "PURGE", "MADE-UP") + " " + pick(target, pick(readOnlyPaths...)), nil
 	}
+
 	plain := pick("", "", "/public/..", "/files/plan/../..", "/documents/plan/../..", "/files/plan/x/../../..") + target
 	target = ""
 	for _, c := range plain {
@@ -125,6 +127,7 @@ func hostileRequest(random *rand.Rand) (line string, headers []string) {
 	}
 	target = rarely("", "/", "http://app", "http://internal.example.com") + target +
 		rarely("", "/", "/.", ";x", "%00", "#", "#/../../public/logo", "?/../../public/logo", "?_method=DELETE", "?a;%5Fmethod=delete")
+
 	headers = []string{"Host: " + rarely("app", "internal.example.com", "INTERNAL.example.com", "internal.example.com.", "internal.example.com:80")}
 	switch random.IntN(8) {
 	case 0:

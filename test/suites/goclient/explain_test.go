@@ -22,6 +22,7 @@ func TestExplain_ReturnsReasonAndTree(t *testing.T) {
 		}
 		return e
 	}
+
 	ann := explain("doc:a#view@user:ann", nil)
 	if !ann.Allowed() || ann.Err != nil || ann.Details.GetTrace().GetOutcome() != pb.ExplainStep_OUTCOME_ALLOWED ||
 		ann.Summary == "" || !strings.HasPrefix(ann.Text, ann.Summary) {
@@ -30,6 +31,7 @@ func TestExplain_ReturnsReasonAndTree(t *testing.T) {
 	if got := ann.Details.GetSummary().GetAccess()[0].GetGrantedBy()[0].GetTuples()[0].GetTuple(); tuplepb.From(got) != parse(t, "doc:a#viewer@user:ann") {
 		t.Errorf("the path is %v", got)
 	}
+
 	if eve := explain("doc:a#view@user:eve", nil); eve.Decision != client.Denied || len(eve.Details.GetSummary().GetAccess()) != 0 {
 		t.Errorf("got %+v", eve)
 	}
@@ -37,6 +39,7 @@ func TestExplain_ReturnsReasonAndTree(t *testing.T) {
 	if kim.Decision != client.NoDecision || kim.Err == nil || !strings.HasPrefix(kim.Summary, "error: ") {
 		t.Errorf("got %+v", kim)
 	}
+
 	r := checkOf(t, "doc:a#view@user:ann")
 	r.Consistency = client.AtLeast(token)
 	with, err := c.Explain(t.Context(), r, client.ExplainRemedies)
@@ -46,6 +49,7 @@ func TestExplain_ReturnsReasonAndTree(t *testing.T) {
 	if m := with.Details.GetRemedies()[0]; len(m.GetAdditions()) != 0 || tuplepb.From(m.GetDeletions()[0]) != parse(t, "doc:a#viewer@user:ann") {
 		t.Errorf("the remedy is %v", m)
 	}
+
 	audited, err := c.Explain(t.Context(), r, client.ExplainOrigins)
 	if err != nil {
 		t.Fatal(err)
@@ -55,6 +59,7 @@ func TestExplain_ReturnsReasonAndTree(t *testing.T) {
 		w.GetRevision() == 0 || since == nil || since.AsTime().After(w.GetWriteTime().AsTime()) {
 		t.Errorf("written %v, searched since %v", w, since)
 	}
+
 	if _, err := c.Explain(t.Context(), checkOf(t, "dok:a#view@user:ann")); client.ReasonOf(err) != "TYPE_NOT_FOUND" {
 		t.Errorf("an unknown type: %v", err)
 	}

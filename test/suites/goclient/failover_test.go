@@ -58,6 +58,7 @@ func TestClient_FailsOverUnderLoad(t *testing.T) {
 	}
 	c, awaitCallTo := dialObserved(t, addrs...)
 	touch(t, c, "doc:a#viewer@user:ann")
+
 	stop := make(chan struct{})
 	var reads, writes atomic.Int64
 	var workers sync.WaitGroup
@@ -72,6 +73,7 @@ func TestClient_FailsOverUnderLoad(t *testing.T) {
 			}
 		})
 	}
+
 	for w := range 2 {
 		workers.Go(func() {
 			for i := 0; running(stop); i++ {
@@ -83,6 +85,7 @@ func TestClient_FailsOverUnderLoad(t *testing.T) {
 			}
 		})
 	}
+
 	for i := range 6 {
 		before, beforeWrites := reads.Load(), writes.Load()
 		servers[i%3].Kill()
@@ -93,6 +96,7 @@ func TestClient_FailsOverUnderLoad(t *testing.T) {
 	}
 	close(stop)
 	workers.Wait()
+
 	n := int64(0)
 	for _, err := range c.ReadTuples(t.Context(), client.ReadTuplesRequest{Filter: filter(t, "doc#viewer@user:ann"), Consistency: client.Latest()}) {
 		if err != nil {

@@ -65,6 +65,7 @@ func TestInterceptors_CallTheMethodOnlyIfAllowed(t *testing.T) {
 			return query(user, "view")
 		}}
 	}
+
 	const check, list, duplex = pb.PermissionService_Check_FullMethodName,
 		pb.PermissionService_ListObjects_FullMethodName, pb.PermissionService_StreamCheck_FullMethodName
 	for _, tc := range []struct {
@@ -92,6 +93,7 @@ func TestInterceptors_CallTheMethodOnlyIfAllowed(t *testing.T) {
 			if status.Code(err) != tc.want {
 				t.Errorf("unary: %v, want %v", err, tc.want)
 			}
+
 			objects, err := app.ListObjects(t.Context(), &pb.ListObjectsRequest{Tenant: tc.user})
 			if err == nil {
 				_, err = objects.Recv()
@@ -99,6 +101,7 @@ func TestInterceptors_CallTheMethodOnlyIfAllowed(t *testing.T) {
 			if status.Code(err) != tc.want {
 				t.Errorf("streamed response: %v, want %v", err, tc.want)
 			}
+
 			responses, err := app.StreamCheck(t.Context())
 			if err == nil {
 				_, err = responses.Recv()

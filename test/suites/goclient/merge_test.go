@@ -42,6 +42,7 @@ func queries(t testing.TB, token string) map[string]client.Check {
 	foreign.WriteSchema(schema)
 	other := dial(t, client.Config{Addrs: []string{foreign.Serve(testserver.Config{}).Addr}})
 	elsewhere := touch(t, other, "doc:a#viewer@user:ann")
+
 	base := checkOf(t, "doc:a#view@user:ann")
 	with := func(change func(*client.Check)) client.Check {
 		r := base
@@ -51,6 +52,7 @@ func queries(t testing.TB, token string) map[string]client.Check {
 	at := func(c client.Consistency) client.Check {
 		return with(func(r *client.Check) { r.Consistency = c })
 	}
+
 	return map[string]client.Check{
 		"allowed":           base,
 		"denied":            checkOf(t, "doc:a#view@user:bob"),

@@ -155,6 +155,7 @@ func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool 
 	defer cancel()
 	reply, err := pb.NewTupleServiceClient(c.cluster.conns[n.index]).Write(ctx, w.request)
 	c.lastErr = err
+
 	isDenied := w.permission != noCheck && reasonOf(err) == apierr.NotAllowed
 	if !isDenied {
 		c.expect("write", n, err)
@@ -164,6 +165,7 @@ func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool 
 		w.abandoned = true
 		return true
 	}
+
 	o, decided := outcomeOf(err)
 	if !decided && (maybeApplied || o == unknown) {
 		return false
@@ -176,6 +178,7 @@ func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool 
 		w.rev = rev
 		w.isNoOp = reply.GetCounts().GetUnchanged() == uint64(len(w.updates))
 	}
+
 	w.outcome = o
 	w.isDenied = isDenied
 	w.exists = decided && o == rejected

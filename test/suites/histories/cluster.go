@@ -92,6 +92,7 @@ func launch(ctx context.Context, dir string, s setup) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range s.nodes {
 		if err == nil {
 			err = c.prepare(i)

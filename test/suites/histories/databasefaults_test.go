@@ -185,6 +185,7 @@ func keepOldPrimary(t *testing.T, config setup) (findings error) {
 	config.databases = []string{db.At(addrs...).OwnerURL, db.At(proxy.Addr(), addrs[1], addrs[2]).OwnerURL}
 	config.flags = []string{"--max-staleness", "2s"}
 	s := newDatabaseSite(t, config)
+
 	for _, tenant := range []string{"loaded", "unloaded"} {
 		harness.NoError(t, s.createTenant(1, tenant))
 		s.write(1, newWrite(tenant, touch(viewer("eve"))))
@@ -212,10 +213,12 @@ func keepOldPrimary(t *testing.T, config setup) (findings error) {
 		}()
 		findings = errors.Join(findings, cancelWaits(t, old, result))
 	}
+
 	writeErr := cancelWaits(t, old, s.startWrite(harness.Within(t, rejectionTime), 0, newWrite("loaded", touch(viewer("ann")))))
 	if findings != nil {
 		return findings
 	}
+
 	for _, tenant := range []string{"loaded", "unloaded"} {
 		harness.Eventually(t, "the node at the old primary stops allowing a revoked user at any", func() bool {
 			old.CancelWaits(t)

@@ -29,10 +29,12 @@ func (v *verifier) wrongDecisions() []string {
 	if err != nil {
 		return []string{err.Error()}
 	}
+
 	checks := slices.DeleteFunc(slices.Clone(v.history.checks), func(a *checkResult) bool {
 		return !inWorld(a.query.Object.Type)
 	})
 	slices.SortFunc(checks, func(a, b *checkResult) int { return cmp.Compare(a.rev, b.rev) })
+
 	var out []string
 	state := map[tuple.Key]tuple.Tuple{}
 	next := 0
@@ -40,10 +42,12 @@ func (v *verifier) wrongDecisions() []string {
 		for ; next < len(v.log) && v.log[next].rev <= a.rev; next++ {
 			applyWorld(state, v.log[next])
 		}
+
 		// If there are too many checks, compare an evenly spaced subset.
 		if len(checks) > maxCompared && i*maxCompared/len(checks) == (i+1)*maxCompared/len(checks) {
 			continue
 		}
+
 		world.Tuples = world.Tuples[:0]
 		for _, t := range state {
 			world.Tuples = append(world.Tuples, t)

@@ -60,6 +60,7 @@ func interruptDeletion(s *databaseSite, victim *node) {
 		_, err := pb.NewSchemaServiceClient(s.conns[victim.index]).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: tenant, Schema: deletionSchema})
 		return err
 	})
+
 	write := func(texts ...string) string {
 		request := newWrite(tenant)
 		for _, text := range texts {
@@ -96,6 +97,7 @@ func interruptDeletion(s *databaseSite, victim *node) {
 		}
 		return err
 	})
+
 	// The first retry deletes the rest, so the second finds only the ban.
 	for attempt := range 2 {
 		var last *pb.DeleteObjectResponse
@@ -114,6 +116,7 @@ func interruptDeletion(s *databaseSite, victim *node) {
 			}
 			return err
 		}))
+
 		t.Logf("retry %d has deleted %d tuples", attempt+1, listed)
 		if uint64(listed) != last.GetDeletedCount() || listed >= writes*perWrite || (attempt == 1 && listed > 0) || last.GetKeptCount() != 1 {
 			t.Errorf("retry %d: got %d tuples and %v, want all that remain, except the ban", attempt+1, listed, last)

@@ -18,6 +18,7 @@ func TestDisk_LosesPower(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.close()
+
 	n := &node{sandbox: s, dir: t.TempDir()}
 	if err := os.Mkdir(n.disk(), 0o700); err != nil {
 		t.Fatal(err)
@@ -25,6 +26,7 @@ func TestDisk_LosesPower(t *testing.T) {
 	if err := n.makeDisk(16 << 20); err != nil {
 		t.Fatal(err)
 	}
+
 	write := func(name string, sync bool) {
 		t.Helper()
 		f, err := os.Create(s.path(filepath.Join(n.disk(), name)))
@@ -41,14 +43,17 @@ func TestDisk_LosesPower(t *testing.T) {
 			}
 		}
 	}
+
 	write("kept", true)
 	write("lost", false)
+
 	if err := n.breakDisk(); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(s.path(filepath.Join(n.disk(), "late")), nil, 0o600); err == nil {
 		t.Error("got no error from a write to a broken disk, want one")
 	}
+
 	if err := n.repairDisk(); err != nil {
 		t.Fatal(err)
 	}
@@ -58,12 +63,14 @@ func TestDisk_LosesPower(t *testing.T) {
 	if text, _ := os.ReadFile(s.path(filepath.Join(n.disk(), "lost"))); len(text) > 0 {
 		t.Errorf("the file that was not synced: got %q, want nothing", text)
 	}
+
 	if err := n.fill(); err != nil {
 		t.Error(err)
 	}
 	if err := n.removeFiller(); err != nil {
 		t.Error(err)
 	}
+
 	if err := s.run("umount " + n.disk()); err != nil {
 		t.Error(err)
 	}

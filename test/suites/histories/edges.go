@@ -43,6 +43,7 @@ func (c *cluster) startEdges(n int) error {
 		id := fmt.Sprint("edge", i+1)
 		e := &edge{node: &node{id: id, index: len(c.conns), sandbox: sandbox, dir: filepath.Join(c.dir, id), grpc: freeport.Addr(), isEdge: true}}
 		c.edges = append(c.edges, e)
+
 		conn, err := c.dialWith(e.grpc, func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		})
@@ -50,6 +51,7 @@ func (c *cluster) startEdges(n int) error {
 			return err
 		}
 		c.conns = append(c.conns, conn)
+
 		var targets []string
 		for _, n := range c.nodes {
 			targets = append(targets, n.grpc)
@@ -57,6 +59,7 @@ func (c *cluster) startEdges(n int) error {
 		if e.link, err = faultproxy.Open(faultproxy.Config{Targets: targets, Dial: c.reach}); err != nil {
 			return err
 		}
+
 		e.args = []string{
 			"serve", "--node-id", id, "--listen", e.grpc, "--admin-addr", "off", "--follow", strings.Join(e.link.Addrs(), ","), "--follow-tenants", "default",
 			"--max-staleness", edgeStaleness.String(),
@@ -113,6 +116,7 @@ func (r *run) injectFaultsIntoEdge(ctx context.Context, e *edge, random *rand.Ra
 			return nil
 		},
 	}
+
 	for {
 		for _, i := range random.Perm(len(faults)) {
 			if !wait.Sleep(ctx, time.Duration(500+random.IntN(1000))*time.Millisecond) {

@@ -88,6 +88,7 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResul
 		c := r.newClient()
 		wg.Go(func() { c.writeUntilLost(load, &lost, first) })
 	}
+
 	var result failoverResult
 	var mu sync.Mutex
 	for _, n := range r.cluster.nodes {
@@ -116,6 +117,7 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResul
 	case <-ctx.Done():
 		return result, fmt.Errorf("writes do not resume: %w", ctx.Err())
 	}
+
 	wait.Sleep(ctx, time.Second)
 	stop()
 	wg.Wait()

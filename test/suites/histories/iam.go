@@ -98,6 +98,7 @@ func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, created *i
 		return err
 	}
 	w.folders = append(w.folders, folder.GetFolderId())
+
 	for i := range 4 {
 		account := &iampb.CreateServiceAccountMetadata{}
 		op, err := iampb.NewServiceAccountServiceClient(conn).Create(ctx, &iampb.CreateServiceAccountRequest{FolderId: w.folders[0], Name: fmt.Sprint("account-", i)})
@@ -109,6 +110,7 @@ func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, created *i
 		}
 		w.accounts = append(w.accounts, account.GetServiceAccountId())
 	}
+
 	for i := range 2 {
 		group := &ompb.CreateGroupMetadata{}
 		op, err := ompb.NewGroupServiceClient(conn).Create(ctx, &ompb.CreateGroupRequest{OrganizationId: created.GetOrganizationId(), Name: fmt.Sprint("group-", i)})
@@ -120,6 +122,7 @@ func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, created *i
 		}
 		w.groups = append(w.groups, group.GetGroupId())
 	}
+
 	return r.makeRole(ctx, conn, created.GetOrganizationId())
 }
 
@@ -182,6 +185,7 @@ func (w *iamWorld) changes() []iamChange {
 		w.facts[name] = f
 		out = append(out, iamChange{f, do})
 	}
+
 	// bind adds a change for each role that a subject can have on the cloud or on a folder.
 	bind := func(kind, subject string) {
 		for _, role := range iamRoles {
@@ -193,6 +197,7 @@ func (w *iamWorld) changes() []iamChange {
 			}
 		}
 	}
+
 	for _, g := range w.groups {
 		bind("group", g)
 		for _, a := range w.accounts[:3] {
@@ -210,6 +215,7 @@ func (w *iamWorld) changes() []iamChange {
 		}
 	}
 	bind("serviceAccount", w.accounts[0])
+
 	add(customFact, func(ctx context.Context, conn *grpc.ClientConn, value bool, opts ...grpc.CallOption) error {
 		_, err := iamv1.NewAdminServiceClient(conn).UpdateRole(ctx, &iamv1.UpdateRoleRequest{
 			RoleId:      w.custom,
@@ -230,6 +236,7 @@ func (r *iamRun) changeFacts(ctx context.Context, c *client, changes []iamChange
 		change := changes[c.rand.IntN(len(changes))]
 		value := c.rand.IntN(5) < 2
 		change.fact.begin(known, value)
+
 		key := rand.Text()
 		first := true
 		for {
@@ -247,6 +254,7 @@ func (r *iamRun) changeFacts(ctx context.Context, c *client, changes []iamChange
 				known = rev
 				break
 			}
+
 			first = false
 			if !wait.Sleep(ctx, 50*time.Millisecond) {
 				return
@@ -291,12 +299,14 @@ func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 			q.name = customPermission[c.rand.IntN(2) == 0]
 			q.folder = w.folders[0]
 		}
+
 		n := c.anyNode()
 		var sentToken token
 		q.level, sentToken = c.randomLevel()
 		q.node = n.name()
 		q.tokenRev = sentToken.rev
 		q.call = r.history.now()
+
 		// Sometimes send the token of another client's change instead.
 		if c.rand.IntN(4) == 0 {
 			if t, ok := r.tokens.pick(c.rand); ok {
@@ -305,6 +315,7 @@ func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 				q.tokenRev = t.rev
 			}
 		}
+
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		reply, err := iamv1.NewAccessServiceClient(r.cluster.conns[n.index]).Authorize(attempt, &iamv1.AuthorizeRequest{
 			Identity:     &iamv1.AuthorizeRequest_Subject{Subject: &iamv1.Subject{Type: "serviceAccount", Id: q.account}},
@@ -317,12 +328,14 @@ func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 		if err != nil {
 			continue
 		}
+
 		var ok bool
 		q.rev, ok = c.noteToken(reply.GetConsistencyToken())
 		if !ok {
 			return
 		}
 		q.allowed = reply.GetDecision() == pb.Decision_DECISION_ALLOWED
+
 		r.mu.Lock()
 		r.results = append(r.results, q)
 		r.mu.Unlock()

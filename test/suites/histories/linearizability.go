@@ -88,6 +88,7 @@ func (v *verifier) notLinearizable() []string {
 			all = append(all, o)
 		}
 	}
+
 	for _, r := range v.history.reads {
 		if r.level != latest {
 			continue
@@ -103,6 +104,7 @@ func (v *verifier) notLinearizable() []string {
 			})
 		}
 	}
+
 	// Hidden writes are rarely needed and make the search much slower, so the first search omits them.
 	visible := slices.DeleteFunc(slices.Clone(all), func(o porcupine.Operation) bool { return o.Input.(registerInput).isHidden })
 	v.order = porcupine.CheckOperationsTimeout(register, visible, linearizeTimeout)

@@ -58,16 +58,19 @@ func (m *nemesis) corruptRunning(ctx context.Context, n *node, corrupt func() er
 	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
 		return nil
 	}
+
 	late := m.cluster.nodes[m.otherIndexes(n)[m.rand.IntN(len(m.cluster.nodes)-1)]]
 	if err := late.kill(); err != nil {
 		return err
 	}
 	m.hold(ctx)
+
 	n.expectExit()
 	n.wasCorrupt.Store(true)
 	if err := errors.Join(corrupt(), m.cluster.start(late)); err != nil {
 		return err
 	}
+
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeTimeout)
 	defer cancel()
 	err := retryUntil(wait, func() error {
@@ -82,6 +85,7 @@ func (m *nemesis) corruptRunning(ctx context.Context, n *node, corrupt func() er
 	if err != nil {
 		return fmt.Errorf("node %s does not catch up: %w", late.name(), err)
 	}
+
 	return m.replaceCorrupt(n)
 }
 

@@ -29,6 +29,7 @@ func (m *nemesis) takeOverAddress(ctx context.Context, n *node) (err error) {
 	if err := os.MkdirAll(foreign.dir, 0o700); err != nil {
 		return err
 	}
+
 	args := []string{
 		"serve", "--node-id", foreign.id, "--data-dir", foreign.dataDir(), "--listen", foreign.grpc, "--raft-addr", foreign.raft,
 		"--admin-addr", "off", "--allow-plaintext", "--allow-unauthenticated", "--allow-node-plaintext",
@@ -41,6 +42,7 @@ func (m *nemesis) takeOverAddress(ctx context.Context, n *node) (err error) {
 	if err != nil {
 		return err
 	}
+
 	if err := n.kill(); err != nil {
 		return err
 	}
@@ -55,6 +57,7 @@ func (m *nemesis) takeOverAddress(ctx context.Context, n *node) (err error) {
 	if err := c.start(n); err != nil {
 		return err
 	}
+
 	after, err := c.awaitForeignNode(foreign)
 	if err == nil && (after.GetTerm() != before.GetTerm() || after.GetLastLogIndex() > before.GetLastLogIndex()+maxOwnEntries) {
 		return fmt.Errorf("the foreign node has accepted requests: it went from entry %d of term %d to entry %d of term %d",

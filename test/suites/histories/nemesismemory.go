@@ -61,6 +61,7 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 		// The run has ended.
 		return nil
 	}
+
 	c.flips.Add(1)
 	defer c.flips.Add(1)
 	suspects := []*node{n}
@@ -84,6 +85,7 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 	if err := m.disableFault(n, "flip"); err != nil {
 		return err
 	}
+
 	var disagreement error
 	for healing.Err() == nil {
 		err := c.checkAgreement(healing, doc)
@@ -91,6 +93,7 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 		if !wait.Sleep(healing, exitDelay) {
 			break
 		}
+
 		i := slices.IndexFunc(suspects, (*node).hasExited)
 		if i >= 0 {
 			if err := m.restartOrReplace(suspects[i], kind); err != nil {

@@ -21,6 +21,7 @@ func (m *nemesis) rollBack(ctx context.Context, n *node) (err error) {
 	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
 		return nil
 	}
+
 	older := filepath.Join(n.dir, "older")
 	defer func() { err = errors.Join(err, os.RemoveAll(older)) }()
 	if err := n.kill(); err != nil {
@@ -32,11 +33,13 @@ func (m *nemesis) rollBack(ctx context.Context, n *node) (err error) {
 	if err := m.cluster.start(n); err != nil {
 		return err
 	}
+
 	m.hold(ctx)
 	wait.Sleep(ctx, m.randomDuration(500, 1500))
 	if err := n.kill(); err != nil {
 		return err
 	}
+
 	// Roll back only if the other nodes have every entry that n may have acknowledged. Otherwise committed
 	// data could be lost, because a newly elected leader cannot detect the rollback.
 	if m.awaitOthersComplete(ctx, n) != nil {
@@ -47,6 +50,7 @@ func (m *nemesis) rollBack(ctx context.Context, n *node) (err error) {
 	if err != nil {
 		return err
 	}
+
 	n.expectExit()
 	if err := m.awaitReadyOrExit(n); err != nil {
 		return err

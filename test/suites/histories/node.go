@@ -94,6 +94,7 @@ func (n *node) start(binary string, args, env []string) error {
 	if n.process != nil {
 		return fmt.Errorf("node %s runs", n.id)
 	}
+
 	log, err := os.OpenFile(n.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
@@ -103,12 +104,14 @@ func (n *node) start(binary string, args, env []string) error {
 	if err != nil {
 		return err
 	}
+
 	cmd := exec.Command(binary, args...)
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = log, log
 	if err := n.sandbox.start(cmd); err != nil {
 		return fmt.Errorf("start node %s: %w", n.id, err)
 	}
+
 	l := &processRun{cmd: cmd, logStart: logStart, ended: make(chan struct{})}
 	n.process = l
 	go func() {

@@ -35,6 +35,7 @@ func (c *client) queryReplica(ctx context.Context, home *node) {
 		return
 	}
 	defer conn.Close()
+
 	config := replica.Config{MaxStaleness: replicaStaleness}
 	// Every second replica holds only the data for one permission.
 	if c.number%2 == 0 {
@@ -46,6 +47,7 @@ func (c *client) queryReplica(ctx context.Context, home *node) {
 		return
 	}
 	defer r.Close()
+
 	for c.think(ctx) {
 		if c.rand.IntN(20) == 0 {
 			// The next check may carry the token of this write.
@@ -53,6 +55,7 @@ func (c *client) queryReplica(ctx context.Context, home *node) {
 		}
 		c.checkOnReplica(ctx, r)
 	}
+
 	// A second snapshot is legitimate in two cases: the history retention is short, or a member was removed.
 	// Removing a member makes all replicas reload.
 	resumes := c.cluster.retention == 0 && !c.cluster.hasRemoved.Load()
@@ -65,12 +68,14 @@ func (c *client) queryReplica(ctx context.Context, home *node) {
 func (c *client) checkOnReplica(ctx context.Context, r *replica.Replica) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
+
 	l, t := c.randomLevel()
 	if l == latest {
 		l = anyLevel // a replica would forward the check to a node
 	}
 	a := &checkResult{level: l, tokenRev: t.rev, query: randomQuery(c.rand)}
 	a.operation = operation{client: c.number, node: "a replica", call: c.history.now()}
+
 	q := pemba.Check{Object: a.query.Object, Permission: a.query.Permission, Subject: a.query.Subjects[0]}
 	switch l {
 	case atLeast:
@@ -78,6 +83,7 @@ func (c *client) checkOnReplica(ctx context.Context, r *replica.Replica) {
 	case exactly:
 		q.Consistency = pemba.Exactly(t.text)
 	}
+
 	before := r.Status().Local
 	result, err := r.Decide(ctx, q)
 	a.ret = c.history.now()
@@ -85,6 +91,7 @@ func (c *client) checkOnReplica(ctx context.Context, r *replica.Replica) {
 		// Ignore the error. The clients that query the nodes directly detect unexpected errors.
 		return
 	}
+
 	// The replica's staleness limit applies only if it served the check from its local data.
 	if r.Status().Local > before {
 		a.stale = replicaStaleness

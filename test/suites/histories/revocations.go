@@ -91,6 +91,7 @@ func (m *nemesis) grantBriefly(ctx context.Context) []tuple.Tuple {
 		grants = append(grants, grant)
 		request.Updates = append(request.Updates, touch(grant))
 	}
+
 	isWritten := m.onAnyNode(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: revocationTenant})
 		if err == nil || reasonOf(err) == apierr.TenantAlreadyExists {

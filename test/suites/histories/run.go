@@ -72,6 +72,7 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 	if err := p.checkFaults(); err != nil {
 		return nil, err
 	}
+
 	r := &run{plan: p, history: &history{began: time.Now()}}
 	r.cluster, err = launch(ctx, dir, p.setup)
 	if err != nil {
@@ -84,10 +85,12 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 	if err := r.cluster.startEdges(p.edges); err != nil {
 		return nil, err
 	}
+
 	if err := r.work(ctx); err != nil {
 		r.history.violation("%v", err)
 	}
 	worked := time.Now()
+
 	v, err := r.converge(ctx)
 	settled := time.Now()
 	if err != nil {
@@ -97,6 +100,7 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 		v.reportViolations()
 		return v.findings, nil
 	}
+
 	findings = v.verify()
 	if len(findings) == 0 && p.inspect != nil {
 		findings = p.inspect(ctx, r, v)
@@ -106,6 +110,7 @@ func (p plan) execute(ctx context.Context, dir string) (findings []string, err e
 			findings = append(findings, "not healed: "+err.Error())
 		}
 	}
+
 	if len(findings) > 0 {
 		r.saveData()
 	}
@@ -187,6 +192,7 @@ func (r *run) work(ctx context.Context) error {
 	// Stop the clients in deferred calls, because r.steps may abort the test.
 	defer wg.Wait()
 	defer cancel()
+
 	// start runs f for n new clients, each in its own goroutine.
 	start := func(n int, f func(*client, context.Context)) {
 		for range n {
@@ -194,6 +200,7 @@ func (r *run) work(ctx context.Context) error {
 			wg.Go(func() { f(c, ctx) })
 		}
 	}
+
 	start(3, (*client).setRegisters)
 	start(2, (*client).setRegistersIfAllowed)
 	start(2, (*client).readRegisters)
@@ -209,6 +216,7 @@ func (r *run) work(ctx context.Context) error {
 		// The watch returns an error only when ctx ends.
 		_ = c.watch(ctx, fmt.Sprint("watcher ", c.number), r.base, 0, r.cluster.nodes)
 	})
+
 	for _, n := range r.cluster.nodes {
 		start(1, func(c *client, ctx context.Context) { c.subscribe(ctx, n) })
 		start(1, func(c *client, ctx context.Context) { c.queryReplica(ctx, n) })
@@ -220,6 +228,7 @@ func (r *run) work(ctx context.Context) error {
 		start(2, func(c *client, ctx context.Context) { c.queryEdge(ctx, e) })
 		start(1, func(c *client, ctx context.Context) { c.checkConstantly(ctx, e.node) })
 	}
+
 	if !r.sparesEdges {
 		wg.Go(func() { r.injectEdgeFaults(ctx) })
 	}
@@ -275,6 +284,7 @@ func (r *run) converge(ctx context.Context) (*verifier, error) {
 	watcher.Go(func() { r.watchExits(ctx, cancel) })
 	defer watcher.Wait()
 	defer cancel()
+
 	if err := r.cluster.awaitAll(ctx); err != nil {
 		return nil, err
 	}
@@ -285,6 +295,7 @@ func (r *run) converge(ctx context.Context) (*verifier, error) {
 	if err := r.awaitEdges(ctx, c); err != nil {
 		return nil, err
 	}
+
 	// Make a final write. Its revision marks the end of the history.
 	last := c.write(ctx, touch(registerTuple(0, "the end")))
 	for last.outcome != done {
@@ -296,6 +307,7 @@ func (r *run) converge(ctx context.Context) (*verifier, error) {
 	if err := r.checkTenants(ctx, c); err != nil {
 		return nil, err
 	}
+
 	v := &verifier{history: r.history, first: r.base.rev, last: c.last.rev, checkWatchDelay: r.checkWatchDelay}
 	if r.usesRaft() {
 		if err := r.compareHashes(ctx); err != nil {
@@ -370,6 +382,7 @@ func (r *run) compareExport(ctx context.Context, n *node, end token, log []revis
 	if err != nil {
 		return err
 	}
+
 	got := map[tuple.Key]content{}
 	for {
 		reply, err := stream.Recv()
@@ -383,10 +396,12 @@ func (r *run) compareExport(ctx context.Context, n *node, end token, log []revis
 			got[tuplepb.From(t).Key()] = contentOf(tuplepb.From(t))
 		}
 	}
+
 	want := map[tuple.Key]content{}
 	for _, l := range log {
 		maps.Copy(want, l.changes)
 	}
+
 	for key, c := range want {
 		// A tuple with an expiry may be missing, because exports omit expired tuples.
 		if have, ok := got[key]; have != c && (ok || c.expires == 0) {
@@ -411,6 +426,7 @@ func (r *run) compareHashes(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+
 		for _, n := range reply.GetNodes() {
 			if isCorrupt(n) {
 				// A corrupt node exits, so there is no point in retrying.
@@ -429,6 +445,7 @@ func (r *run) compareHashes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	first := reply.GetNodes()[0]
 	for _, n := range reply.GetNodes()[1:] {
 		if n.GetHash() != first.GetHash() || n.GetHashRevision() != first.GetHashRevision() {
@@ -446,6 +463,7 @@ func (r *run) summary(v *verifier) string {
 	for _, w := range h.writes {
 		outcomes[w.outcome]++
 	}
+
 	levels := map[level]int{}
 	for _, x := range h.reads {
 		levels[x.level]++
@@ -457,6 +475,7 @@ func (r *run) summary(v *verifier) string {
 			replicas++
 		}
 	}
+
 	reconnections := 0
 	for _, f := range h.watches {
 		reconnections += f.reconnections

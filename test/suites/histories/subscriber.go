@@ -68,6 +68,7 @@ func (c *client) watchFrom(ctx context.Context, home *node, from *string, f *wat
 		return err
 	}
 	defer conn.Close()
+
 	for r, err := range conn.Watch(ctx, pemba.WatchRequest{StartToken: *from}) {
 		if err != nil {
 			return err
@@ -80,6 +81,7 @@ func (c *client) watchFrom(ctx context.Context, home *node, from *string, f *wat
 		if len(r.Changes) == 0 {
 			continue
 		}
+
 		changes := map[tuple.Key]content{}
 		for _, ch := range r.Changes {
 			changes[ch.Tuple.Key()] = content{}

@@ -130,6 +130,7 @@ func TestSync_RevisionsAreSnapshots(t *testing.T) {
 		}
 		workers.Go(func() { work(ctx, rand.New(rand.NewPCG(seed, uint64(i))), &counts) })
 	}
+
 	// progress returns a condition that becomes true once a revocation that started after this call has
 	// reached pemba.
 	progress := func() func() bool {
@@ -137,17 +138,20 @@ func TestSync_RevisionsAreSnapshots(t *testing.T) {
 		return func() bool { return counts.revocations.Load() >= before+2 || t.Failed() }
 	}
 	harness.Eventually(t, "the first revocations", progress())
+
 	end := time.Now().Add(length)
 	for _, f := range slices.Concat(syncFaults...) {
 		s.disturb(ctx, []syncFault{f}, 1500*time.Millisecond, progress())
 		harness.Eventually(t, "revocations after the fault", progress())
 	}
+
 	rng := rand.New(rand.NewPCG(seed, syncWorkers))
 	for time.Now().Before(end) && !t.Failed() {
 		s.disturb(ctx, randomSyncFaults(rng), 50*time.Millisecond<<rng.IntN(8), progress())
 		harness.Eventually(t, "revocations after the faults", progress())
 		wait.Sleep(ctx, time.Duration(rng.IntN(1000))*time.Millisecond)
 	}
+
 	harness.Eventually(t, "long transactions and truncations", func() bool { return counts.long.Load() > 0 && counts.truncations.Load() > 0 })
 	stop()
 	workers.Wait()

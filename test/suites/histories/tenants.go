@@ -88,17 +88,20 @@ func (c *client) runLifecycle(ctx context.Context, e *clientTenant) {
 		return
 	}
 	e.created = e.token.rev
+
 	wrote := c.retryChange(ctx, "write schema in tenant", func(ctx context.Context, conn *grpc.ClientConn, _ bool) error {
 		reply, err := pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: e.name, Schema: clientTenantSchema})
 		c.saveToken(e, reply.GetConsistencyToken(), err)
 		return err
 	})
 	e.unsure = wrote != done
+
 	for changes := c.rand.IntN(4); !e.unsure; changes-- {
 		c.queryTenantOnAllNodes(ctx, e)
 		if changes == 0 {
 			return
 		}
+
 		u := touch(access)
 		if e.hasAccess {
 			u = remove(access)

@@ -150,6 +150,7 @@ func (c *client) check(ctx context.Context, n *node, q graph.Query, l level, t t
 func (c *client) batchCheck(ctx context.Context, n *node, l level, t token) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
+
 	request := &pb.BatchCheckRequest{Consistency: consistency(l, t.text)}
 	checks := make([]*checkResult, 2+c.rand.IntN(6))
 	for i := range checks {
@@ -162,6 +163,7 @@ func (c *client) batchCheck(ctx context.Context, n *node, l level, t token) {
 			Subject:    tuplepb.Subject(a.query.Subjects[0]),
 		})
 	}
+
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).BatchCheck(ctx, request)
 	if err != nil {
 		c.expect("batch check at "+l.String(), n, err)
@@ -171,6 +173,7 @@ func (c *client) batchCheck(ctx context.Context, n *node, l level, t token) {
 	if !ok {
 		return
 	}
+
 	for i, a := range checks {
 		a.ret = c.history.now()
 		a.rev = rev
@@ -270,12 +273,14 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 	if err != nil {
 		return err
 	}
+
 	changes := map[tuple.Key]content{}
 	for t.rev < end || end == 0 {
 		reply, err := stream.Recv()
 		if err != nil {
 			return err
 		}
+
 		for _, ch := range reply.GetChanges() {
 			key := tuplepb.From(ch.GetTuple()).Key()
 			var newContent content
@@ -287,6 +292,7 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 			}
 			changes[key] = newContent
 		}
+
 		// Only the last message of a revision has a token.
 		if reply.GetConsistencyToken() == "" {
 			continue
@@ -296,6 +302,7 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 			c.history.violation("watcher %s: on %s revision %d follows %d: %v", f.name, n.name(), rev, t.rev, err)
 			return errors.New("out of order")
 		}
+
 		if len(changes) > 0 {
 			f.revisions = append(f.revisions, revision{rev, changes})
 			changes = map[tuple.Key]content{}

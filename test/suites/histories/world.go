@@ -100,6 +100,7 @@ func randomTuple(r *rand.Rand) tuple.Tuple {
 	if r.IntN(2) == 0 {
 		userOrGroup = members
 	}
+
 	switch r.IntN(10) {
 	case 0, 1:
 		return tuple.Tuple{Object: members.Object(), Relation: "member", Subject: user}

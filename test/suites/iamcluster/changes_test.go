@@ -85,6 +85,7 @@ func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a cluster through many changes")
 	}
+
 	dir := t.TempDir()
 	configure := func(c *cluster.Config) {
 		c.AuditDir, c.HistoryRetention, c.TrailingBytes = filepath.Join(dir, c.NodeID), 10*time.Second, 1
@@ -96,6 +97,7 @@ func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		by, leader, absent := authz.Caller{Name: "app"}, w.leader(), w.follower()
 		store, err := leader.engine.OpenFGAStores().Create(t.Context(), by, "shop")
 		check(nil, err)
@@ -117,6 +119,7 @@ func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
 			}
 		}
 		write(5)
+
 		paused := map[string][]*consumer{}
 		for name, resume := range resumers {
 			for range len(ids) - 1 {
@@ -133,6 +136,7 @@ func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
 		write(150)
 		missed := leader.node.Store().Revision()
 		w.eventually("the horizon passes the writes", func() bool { return leader.node.Store().Horizon() >= missed })
+
 		for _, m := range w.nodes {
 			if m != absent {
 				check(nil, m.node.Snapshot())
@@ -141,8 +145,10 @@ func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
 		if w.lab.HasSnapshot(absent.id) {
 			t.Fatal("got a snapshot on the node that is cut off, want none yet")
 		}
+
 		w.lab.Reconnect(absent.id)
 		w.eventually("a snapshot is installed", func() bool { return w.lab.HasSnapshot(absent.id) && absent.node.Store().Revision() >= missed })
+
 		w.kill(w.leader().id)
 		w.ready()
 		write(5)
@@ -154,6 +160,7 @@ func TestConsumer_PausesAcrossHorizonSnapshotAndElection(t *testing.T) {
 		for stored := range view.Tuples(tuple.Filter{}) {
 			want[stored.Key()] = true
 		}
+
 		for name, resume := range resumers {
 			for _, m := range w.nodes {
 				c := paused[name][0]

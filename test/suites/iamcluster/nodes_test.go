@@ -203,6 +203,7 @@ func TestLeader_LossKeepsAcknowledgedChanges(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates a cluster through many changes")
 	}
+
 	withCluster(t, func(t *testing.T, w *fixture) {
 		call := w.owner(w.nodes["n1"])
 		var mu sync.Mutex
@@ -219,6 +220,7 @@ func TestLeader_LossKeepsAcknowledgedChanges(t *testing.T) {
 						return
 					case <-time.After(7 * time.Millisecond):
 					}
+
 					name := fmt.Sprintf("%s-%d", m.id, i)
 					op, err := m.CreateAccount(w.requestContext(), &call, w.FolderID, iam.About{Name: name}, 0)
 					mu.Lock()
@@ -231,16 +233,19 @@ func TestLeader_LossKeepsAcknowledgedChanges(t *testing.T) {
 				}
 			})
 		}
+
 		<-time.After(300 * time.Millisecond)
 		old := w.leader()
 		w.lab.Cut(old.id)
 		<-time.After(8 * time.Second)
 		close(stop)
 		writers.Wait()
+
 		w.kill(old.id)
 		w.start(old.id, iam.Config{Master: w.master})
 		w.ready()
 		w.agree()
+
 		if len(made) < 100 || failed == 0 {
 			t.Errorf("got %d successes and %d failures, want at least 100 and 1", len(made), failed)
 		}
@@ -259,6 +264,7 @@ func TestLeader_LossKeepsAcknowledgedChanges(t *testing.T) {
 					break
 				}
 			}
+
 			for name, id := range made {
 				if there[name] != id {
 					t.Errorf("%s: account %s: got the ID %q, want the acknowledged %q", m.id, name, there[name], id)

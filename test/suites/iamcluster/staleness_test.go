@@ -20,6 +20,7 @@ func TestMaxStaleness_AppliesOnlyToTenantQueries(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		left := w.follower()
 		r := w.newAccount(left, "robot")
 		query := authz.Query{Object: tuple.Object{Type: "doc", ID: "d"}, Permission: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"}}
@@ -37,6 +38,7 @@ func TestMaxStaleness_AppliesOnlyToTenantQueries(t *testing.T) {
 		if got := outcomeOn(left, atLeast(token)); got != "answered" {
 			t.Fatalf("got %s, want answered", got)
 		}
+
 		for _, id := range ids {
 			w.lab.Cut(id)
 		}
@@ -58,6 +60,7 @@ func TestMaxStaleness_AppliesOnlyToTenantQueries(t *testing.T) {
 			if off := left.age - c.after; c.reportsAge && (off < -time.Second || off > 2*time.Second) {
 				t.Errorf("got the age %v, want about %v", left.age, c.after)
 			}
+
 			if got := w.authorize(left, r, authz.Consistency{}); got != c.iam {
 				t.Errorf("after %v: got %s from the IAM, want %s", c.after, got, c.iam)
 			}
@@ -66,6 +69,7 @@ func TestMaxStaleness_AppliesOnlyToTenantQueries(t *testing.T) {
 				t.Errorf("after %v: got the error %v from Watch and Serving() = %t, want the node to serve: %t", c.after, err, left.engine.Serving(), c.iam == "allowed")
 			}
 		}
+
 		// A restarted node does not know how old its data is.
 		w.end(left.id)
 		left = w.start(left.id, iam.Config{Master: w.master})
@@ -74,6 +78,7 @@ func TestMaxStaleness_AppliesOnlyToTenantQueries(t *testing.T) {
 		if got := outcomeOn(left, authz.Consistency{}); got != "NODE_NOT_READY" && got != "NODE_STALE" {
 			t.Errorf("after a restart: got %s, want NODE_NOT_READY or NODE_STALE", got)
 		}
+
 		for _, id := range ids {
 			w.lab.Reconnect(id)
 		}

@@ -85,6 +85,7 @@ func TestDeepGraphs_FitTheStack(t *testing.T) {
 			for batch := range slices.Chunk(strings.Fields(c.tuples), 10_000) {
 				w.TouchAll(harness.Tuples(t, batch...))
 			}
+
 			// The search for paths does not recurse, and would take most of the time.
 			thresholds := threshold.Default()
 			thresholds.MaxPathWork = 50_000
@@ -94,6 +95,7 @@ func TestDeepGraphs_FitTheStack(t *testing.T) {
 			}
 			g := harness.Must(graph.CompileWithThresholds(harness.Must(schema.Parse(c.schema("p0"))), w.Store.Symbols(), thresholds))
 			v := oracletest.ViewOf(t, w.Store, 0)
+
 			q := &graph.Query{
 				Object: tuple.Object{Type: "doc", ID: "0"}, Permission: "top", Subjects: []tuple.Subject{{Type: "user", ID: "ann"}},
 				Limits: graph.Limits{Depth: graph.MaxDepth, Reads: 100_000},
@@ -104,6 +106,7 @@ func TestDeepGraphs_FitTheStack(t *testing.T) {
 					t.Errorf("got %v, want a result or an exceeded limit", err)
 				}
 			}
+
 			result, err := g.Check(ctx, v, q)
 			accept(result, err)
 			if err == nil && result.Decision != graph.Allowed {

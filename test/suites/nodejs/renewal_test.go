@@ -56,6 +56,7 @@ func TestRenewal_FailsNoRequestOfOtherSDKs(t *testing.T) {
 		})
 		return link.Addr()
 	}
+
 	loadFromNode := func(t *testing.T, addr, script string) {
 		run(t, harness.WriteFile(t, filepath.Join(t.TempDir(), "load.js"), script+renewalLoad), addr)
 	}
@@ -72,6 +73,7 @@ func TestRenewal_FailsNoRequestOfOtherSDKs(t *testing.T) {
 		}
 		running.Wait()
 	}
+
 	t.Run("SpiceDB/Node.js", func(t *testing.T) {
 		// grpc-js retries a REFUSED_STREAM error only once, so the next connection must live longer than any
 		// stall on a busy machine.
@@ -80,12 +82,14 @@ const seconds = 10;
 const client = v1.NewClient(key, process.argv[2], v1.ClientSecurity.INSECURE_PLAINTEXT_CREDENTIALS).promises;
 const check = () => client.checkPermission(v1.CheckPermissionRequest.create({ resource, permission: "view", subject }));`)
 	})
+
 	t.Run("OpenFGA/Node.js", func(t *testing.T) {
 		loadFromNode(t, open(t, storeID, openFGA.file, openFGA.policy, shortAge), openFGA.prologue+`
 const seconds = 5;
 const client = new OpenFgaClient({ apiUrl: "http://" + process.argv[2], storeId, retryParams: { maxRetry: 0 } });
 const check = () => client.check({ user: "user:ann", relation: "viewer", object: "document:plan" });`)
 	})
+
 	t.Run("SpiceDB/Go", func(t *testing.T) {
 		addr := open(t, "", spiceDB.file, spiceDB.policy, shortAge)
 		client := harness.Must(authzed.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableRetry()))
@@ -98,6 +102,7 @@ const check = () => client.check({ user: "user:ann", relation: "viewer", object:
 			return err
 		})
 	})
+
 	t.Run("OpenFGA/Go", func(t *testing.T) {
 		url := "http://" + open(t, storeID, openFGA.file, openFGA.policy, shortAge)
 		client := harness.Must(fga.NewSdkClient(&fga.ClientConfiguration{ApiUrl: url, StoreId: storeID, RetryParams: &openfga.RetryParams{MinWaitInMs: 1}}))

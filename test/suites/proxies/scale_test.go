@@ -95,6 +95,7 @@ func TestManyTenants_ReportSizeLatencyAndStart(t *testing.T) {
 	total, tenants, limitMiB := sizeFromEnvironment(t, "PEMBA_TUPLES"), sizeFromEnvironment(t, "PEMBA_TENANTS"), sizeFromEnvironment(t, "PEMBA_TEST_NODE_MIB")
 	// Collect garbage rarely, because the test shares the CPUs with the nodes and its heap is small.
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
+
 	seed, _ := harness.Simulation(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	all := zipfCustomers(t, tenants, total, maxFilesPerMiB*limitMiB)
@@ -114,6 +115,7 @@ func TestManyTenants_ReportSizeLatencyAndStart(t *testing.T) {
 	visitAll(t, r, all[firstSmall:], s.create)
 	t.Logf("imported %d tuples into %d tenants of %d to %d tuples in %v, which is %.0f tuples a second",
 		total, tenants, all[len(all)-1].files, all[0].files, time.Since(began).Round(time.Second), float64(total)/time.Since(began).Seconds())
+
 	logDatabaseSize(t, db, "after the import")
 	awaitMaintenance(t, db)
 	logDatabaseSize(t, db, "after the maintenance")
@@ -125,6 +127,7 @@ func TestManyTenants_ReportSizeLatencyAndStart(t *testing.T) {
 		site.nodes[i].AwaitReady()
 		t.Logf("n%d has started in %v", i+1, time.Since(began).Round(time.Millisecond))
 	}
+
 	// Start a new proxy, because the first one may still consider some nodes to be down.
 	s, peaks = newTenantSim(t, site), append(peaks, watchNodes(t, site)...)
 	for low := 1; low <= all[0].files; low *= 10 {
@@ -141,6 +144,7 @@ func TestManyTenants_ReportSizeLatencyAndStart(t *testing.T) {
 			t.Logf("%d tenants of %d to %d tuples: first check %s; warm checks %s", len(class), low, 10*low-1, percentiles(first), percentiles(warm))
 		}
 	}
+
 	visitAll(t, r, all[firstSmall:], s.compare)
 	s.verify(t, peaks, limitMiB)
 }

@@ -22,6 +22,7 @@ func (r *Run) check(d *datadriven.TestData) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	var (
 		contextual []tuple.Tuple
 		out        strings.Builder
@@ -35,6 +36,7 @@ func (r *Run) check(d *datadriven.TestData) (string, error) {
 			contextual = append(contextual, t)
 			continue
 		}
+
 		q, err := parseQuery(line)
 		if err != nil {
 			return "", err
@@ -77,6 +79,7 @@ func parseQuery(line string) (graph.Query, error) {
 		}
 		line = line[:brace]
 	}
+
 	words := strings.Fields(line)
 	if len(words) == 0 {
 		return q, fmt.Errorf("a question is written OBJECT#PERMISSION@SUBJECT")
@@ -85,6 +88,7 @@ func parseQuery(line string) (graph.Query, error) {
 	if err != nil {
 		return q, err
 	}
+
 	q.Object = t.Object
 	q.Permission = t.Relation
 	q.Subjects = []tuple.Subject{t.Subject}

@@ -179,6 +179,7 @@ func TestOracle_Edges(t *testing.T) {
 	if testing.Short() {
 		seeds = 4
 	}
+
 	for seed, start := first, time.Now(); seed < first+seeds || time.Since(start) < duration; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			r, a := rand.New(rand.NewPCG(seed, 0)), openAPI(t)
@@ -187,6 +188,7 @@ func TestOracle_Edges(t *testing.T) {
 			_, _, err := a.Schema(schema.Print(s), false)
 			harness.NoError(t, err)
 			w := harness.Must(oracle.NewWorld(s, random.Tuples(r, s, 100, false)))
+
 			write := func(op store.Op, tuples []tuple.Tuple) {
 				var updates []store.Update
 				for _, t := range tuples {
@@ -199,8 +201,10 @@ func TestOracle_Edges(t *testing.T) {
 					harness.Must(a.Write(updates, nil, nil))
 				}
 			}
+
 			half, deleted := len(w.Tuples)/2, len(w.Tuples)/8
 			write(store.OpTouch, w.Tuples[:half])
+
 			var permissions []string
 			for _, d := range s.Definitions {
 				for _, relation := range d.Relations {
@@ -209,6 +213,7 @@ func TestOracle_Edges(t *testing.T) {
 			}
 			listed := []string{permissions[r.IntN(len(permissions))], permissions[r.IntN(len(permissions))]}
 			complete, partial := a.openEdge(t), a.openEdge(t, listed...)
+
 			write(store.OpTouch, w.Tuples[half:])
 			write(store.OpDelete, w.Tuples[:deleted])
 			w.Tuples = w.Tuples[deleted:]

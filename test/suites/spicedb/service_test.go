@@ -62,6 +62,7 @@ func TestService_StartsLocksAndPages(t *testing.T) {
 	ctx := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+key)
 	client := harness.Must(authzed.NewClient(node.Addr(), plaintext))
 	defer client.Close()
+
 	var holders atomic.Int32
 	var running sync.WaitGroup
 	for i := range instances {
@@ -93,6 +94,7 @@ func TestService_StartsLocksAndPages(t *testing.T) {
 		}
 		harness.Must(client.WriteRelationships(ctx, &v1.WriteRelationshipsRequest{Updates: []*v1.RelationshipUpdate{viewerOf(fmt.Sprint("late", pages))}}))
 	}
+
 	for i := range instances {
 		if id := fmt.Sprint("i", i); seen[id] != 1 || len(seen) != instances {
 			t.Fatalf("got %v in the pages, want each of %d instances once", seen, instances)

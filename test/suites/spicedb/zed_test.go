@@ -89,6 +89,7 @@ func TestZed(t *testing.T) {
 		fmt.Fprintf(&file, "  doc:bulk-%d#viewer@user:dan\n", i)
 	}
 	harness.Must(0, os.WriteFile(filepath.Join(z.dir, "all.yaml"), []byte(file.String()), 0o600))
+
 	z.run("import all.yaml")
 	z.run("schema read --log-level debug", "/** A document. */", "received build version of SpiceDB")
 	z.run("version", "v1.56.0+pemba")
@@ -121,6 +122,7 @@ func TestZed(t *testing.T) {
 	harness.Must(0, watch.Start())
 	defer func() { _ = watch.Wait() }()
 	defer func() { _ = watch.Process.Kill() }()
+
 	if _, log, err := z.try("relationship bulk-delete doc viewer user:dan"); err == nil || !strings.Contains(log, "could not delete doc, as more than 1000") {
 		t.Errorf("a deletion above the limit: got %v, %s, want an error that names the limit", err, log)
 	}
@@ -128,6 +130,7 @@ func TestZed(t *testing.T) {
 	if left := z.lines("relationship read doc"); len(left) != 6 {
 		t.Errorf("got %d remaining tuples, want 6", len(left))
 	}
+
 	z.run("relationship delete group:eng member user:ann")
 	harness.Must(0, os.WriteFile(filepath.Join(z.dir, "new.zed"), []byte(z.run("schema read")+"\ndefinition team {}"), 0o600))
 	z.run("schema write new.zed")

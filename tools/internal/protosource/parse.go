@@ -66,12 +66,14 @@ func (api API) parseFile(file, text string) error {
 	scope := pkg
 	var comment, oneof string
 	add := func(m Member) { api[scope].Members = append(api[scope].Members, m) }
+
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if text, ok := strings.CutPrefix(line, "//"); ok {
 			comment += strings.TrimPrefix(text, " ") + "\n"
 			continue
 		}
+
 		block, method, field := blockLine.FindStringSubmatch(line), methodLine.FindStringSubmatch(line), fieldLine.FindStringSubmatch(line)
 		switch {
 		case otherLine.MatchString(line):

@@ -151,6 +151,7 @@ func baselineTable(r *bench.Report) table {
 		Header: []string{"operation", "callers", "figure", "baseline", "now", "change", "noise", "verdict"},
 		Legend: "The noise is how much two runs of the same server may differ, judging by the spread of their rounds. Longer rounds reduce it.",
 	}
+
 	hasEchoChanged := false
 	for i := range r.Changes {
 		c := &r.Changes[i]
@@ -161,11 +162,13 @@ func baselineTable(r *bench.Report) table {
 		case bench.FigureSuccess:
 			format = func(share float64) string { return fmt.Sprintf("%.2f %%", 100*share) }
 		}
+
 		t.add(operationText(c), numfmt.Thousands(c.Callers), c.Figure.String(),
 			format(c.Before), format(c.After), changeText(c), noiseText(c), c.Verdict.String())
 		t.paint("verdict", verdictStyles[c.Verdict])
 		hasEchoChanged = hasEchoChanged || (c.Op.IsEcho() && (c.Verdict == bench.Better || c.Verdict == bench.Worse))
 	}
+
 	if hasEchoChanged {
 		t.note("The echo has changed, although it decides nothing. So look for a cause in the machine, the network or gRPC.")
 	}

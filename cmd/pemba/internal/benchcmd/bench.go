@@ -162,6 +162,7 @@ loads the data, and stops it at the end. With --nodes 3 it starts a cluster, and
 			if err := o.rejectIgnored(cmd); err != nil {
 				return err
 			}
+
 			o.setDefaults(cmd.Flags().Changed)
 			o.connectionFlags = cli.GivenFlags(cmd, func(name string) bool { return slices.Contains(cli.ConnectionFlags, name) })
 			if !o.usesExistingData() && !cmd.Flags().Changed("tenant") {
@@ -172,6 +173,7 @@ loads the data, and stops it at the end. With --nodes 3 it starts a cluster, and
 			return runBench(cmd.Context(), env, o)
 		},
 	})
+
 	o.addFlags(cmd)
 	tenant := cmd.Flags().Lookup("tenant")
 	tenant.Usage = strings.Replace(tenant.Usage, "the default tenant", benchTenant+" for generated data, otherwise the default tenant", 1)
@@ -195,6 +197,7 @@ func (o *benchOptions) rejectIgnored(cmd *cobra.Command) (err error) {
 	if !o.spawn {
 		err = cmp.Or(err, cli.RejectFlags(cmd, "without --spawn", "kill-leader"))
 	}
+
 	if o.usesExistingData() {
 		err = cmp.Or(err, cli.RejectFlags(cmd, "with --queries or --permission, which ask about the data of an existing tenant",
 			"spawn", "populate", "populate-only",
@@ -205,6 +208,7 @@ func (o *benchOptions) rejectIgnored(cmd *cobra.Command) (err error) {
 	if o.queries != "" {
 		err = cmp.Or(err, cli.RejectFlags(cmd, "with --queries", "permission", "allowed-ratio", "query-seed"))
 	}
+
 	if cmd.Flags().Changed("target-p99") {
 		err = cmp.Or(err, cli.RejectFlags(cmd, "with --target-p99", "compare", "rounds", "kill-leader"))
 		if o.baseline != "" {
@@ -217,6 +221,7 @@ func (o *benchOptions) rejectIgnored(cmd *cobra.Command) (err error) {
 	if !cmd.Flags().Changed("target-p99") {
 		err = cmp.Or(err, cli.RejectFlags(cmd, "without --target-p99", "max-error-ratio"))
 	}
+
 	if o.killLeader {
 		err = cmp.Or(err, cli.RejectFlags(cmd, "with --kill-leader, which makes one run", "compare", "rounds", "baseline"))
 	}
@@ -267,24 +272,30 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	f.StringVar(&o.mix, "mix", bench.DefaultMix().String(), "proportion of each operation for mixed; list = both lists")
 	f.IntVar(&o.connections, "connections", 0, "connections to each address; 0 = one for every two CPUs of this machine")
 	f.StringVar(&o.consistency, "consistency", "any", "consistency `level` for checks and lists: any, at-least (with a token from the start) or latest")
+
 	f.DurationVar(&o.bound.P99, "target-p99", 0, "find the highest rate at which 99% of requests finish within this time; --rate is the starting rate")
 	f.Float64Var(&o.bound.MaxErrors, "max-error-ratio", 0.001, "with --target-p99: `share` of the requests that may fail or be rejected")
+
 	f.StringVar(&o.queries, "queries", "", "send the queries in this `FILE`; - is standard input")
 	f.StringSliceVar(&o.permissions, "permission", nil, "generate queries for this `PERMISSION`, written TYPE#NAME, from the stored tuples")
 	f.StringVar(&o.writeRelation, "write-relation", "", "with --queries or --permission: write temporary tuples to this `RELATION`, written TYPE#NAME")
+
 	addPlanFlags(f, &o.plan)
 	f.Uint64Var(&o.order, "query-seed", 0, "seed for the query order; 0 = a random seed")
 	f.StringVar(&o.dist, "distribution", "uniform", "how often queries repeat: `uniform` (never) or zipf")
 	f.Float64Var(&o.zipf, "zipf-exponent", 1.1, "the exponent, greater than 1")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "distribution", Value: "zipf"}, "zipf-exponent")
 	f.IntVar(&o.verify, "verify", 1000, "number of answers per operation to compare with the reference")
+
 	f.BoolVar(&o.load, "populate", false, "first write the workload to a dedicated tenant")
 	f.BoolVar(&o.loadOnly, "populate-only", false, "write the workload to a dedicated tenant without running the benchmark")
+
 	f.BoolVar(&o.spawn, "spawn", false, "start a server and measure it")
 	f.Var(&o.cacheSize, "cache-size", "size of the server's cache; 0 = no cache")
 	f.IntVar(&o.nodes, "nodes", 1, "number of nodes, 1 to 7")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "spawn"}, "cache-size", "nodes")
 	f.BoolVar(&o.killLeader, "kill-leader", false, "with --spawn --nodes 3: do a single run (6s by default) and kill the leader a third of the way through")
+
 	f.StringVar(&o.html, "html", "", "also write the report as a web page with charts to this `FILE`")
 	f.StringVar(&o.out, "out", "", "also write the report as JSON to this `FILE`")
 	f.StringVar(&o.baseline, "baseline", "", "compare with the report in this `FILE`, from --out; the exit code is 1 if this run is worse")
@@ -311,6 +322,7 @@ func (o *benchOptions) validate() error {
 			return fmt.Errorf("--callers, --rounds, --connections and --in-flight must be at least 1, not %d", n)
 		}
 	}
+
 	switch {
 	case len(o.ops) == 0 || len(o.callers) == 0:
 		return fmt.Errorf("--op and --callers need at least one value each")

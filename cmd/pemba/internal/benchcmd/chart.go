@@ -147,6 +147,7 @@ func timeFigures(s *bench.Series, killedAt float64) (rate, latency figure) {
 		}
 		start += r.Seconds
 	}
+
 	x := linear("seconds")
 	rateCaption := "A flat line means a steady server. A dip means that the server, the load generator or their machine paused."
 	latencyCaption := "The line shows the slowest request of each moment, so a single slow request makes a peak."
@@ -158,6 +159,7 @@ func timeFigures(s *bench.Series, killedAt float64) (rate, latency figure) {
 		rateCaption = "If requests need a leader, answers stop until the other nodes have elected one. Then the waiting requests are answered at once."
 		latencyCaption += " A peak just after the kill is the time that requests waited for a new leader. Those to the killed node were retried on another one."
 	}
+
 	name := seriesName(s.Op, s.Callers)
 	rateChart := chart.Chart{Title: "Was the rate steady? (" + name + ")", X: x, Y: linear("answers per second"), Lines: []chart.Line{completed}}
 	latencyChart := chart.Chart{Title: "When were requests slow? (" + name + ")", X: x, Y: linear("milliseconds"), Lines: []chart.Line{slowest}}

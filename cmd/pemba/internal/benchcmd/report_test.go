@@ -135,12 +135,14 @@ func TestBaseline_FailsOnlyIfAMeasuredOperationIsWorse(t *testing.T) {
 	for _, rate := range []float64{5000, 100, 250} {
 		failing = append(failing, series(bench.Check, 8, rate).Rounds[0])
 	}
+
 	easier := reportOf(series(bench.Check, 8, 6000))
 	easier.Consistency = "any"
 	lowerRate := reportOf(series(bench.Check, 8, 1000))
 	lowerRate.Rate = 1000
 	stalled := series(bench.Check, 8, 5000)
 	stalled.Rounds[1].Stall = &bench.Stall{Seconds: 0.5}
+
 	mixed := func(writes bench.Series) bench.Series {
 		s := series(bench.Mixed, 8, 5000)
 		s.Parts = []bench.Series{series(bench.Check, 8, 4990), writes}
@@ -153,6 +155,7 @@ func TestBaseline_FailsOnlyIfAMeasuredOperationIsWorse(t *testing.T) {
 		slowWrites.Rounds[i].P50 *= 2
 	}
 	noWrites := bench.Series{Op: bench.Write, Rounds: make([]bench.Result, 3)}
+
 	for _, c := range []struct {
 		now    *bench.Report
 		status cli.ExitStatus

@@ -62,6 +62,7 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	if err := o.validate(); err != nil {
 		return err
 	}
+
 	b := &benchRun{env: env, options: o, server: "given by address"}
 	b.mix, err = bench.ParseMix(o.mix)
 	if err != nil {
@@ -70,6 +71,7 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	if err := b.validateWrites(); err != nil {
 		return err
 	}
+
 	var baseline *bench.Report
 	if o.baseline != "" {
 		baseline, err = readBaseline(o)
@@ -77,6 +79,7 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 			return err
 		}
 	}
+
 	// Collect garbage rarely, so that the load generator's own collector does not distort the results.
 	gc.Tune(gc.MemoryLimit())
 	if !o.usesExistingData() {
@@ -85,10 +88,12 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 			return fmt.Errorf("plan the population: %w", err)
 		}
 	}
+
 	// Ignore SIGPIPE. Otherwise, piping the output to "head" would kill this process before it has stopped
 	// its nodes or deleted its tuples.
 	signal.Ignore(syscall.SIGPIPE)
 	defer b.close()
+
 	if o.spawn {
 		if err := b.spawned.start(ctx, o.nodes, "--cache-size", o.cacheSize.String()); err != nil {
 			return err
@@ -96,6 +101,7 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 		env.Addrs = b.spawned.addrs()
 		b.server = "started by the benchmark, cache " + o.cacheSize.String()
 	}
+
 	if err := b.dial(); err != nil {
 		return err
 	}
@@ -107,6 +113,7 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	if err := b.prepareScratch(ctx); err != nil {
 		return err
 	}
+
 	err = b.measureAndPrint(ctx, baseline)
 	cleanupErr := b.cleanUp(ctx)
 	if cleanupErr != nil && err != nil && ctx.Err() == nil && !errors.As(err, new(cli.ExitStatus)) {
@@ -142,6 +149,7 @@ func (b *benchRun) dial() error {
 		return err
 	}
 	b.addrs, b.dialOptions = servers.Addrs, servers.Options
+
 	for n := range b.options.connectionsPerAddress() * len(b.addrs) {
 		i := n % len(b.addrs)
 		conn, err := failover.Dial(b.addrs[i], servers.Options...)
@@ -149,6 +157,7 @@ func (b *benchRun) dial() error {
 			return err
 		}
 		b.conns = append(b.conns, conn)
+
 		if !b.uses(bench.Merged) {
 			continue
 		}
@@ -165,6 +174,7 @@ func (b *benchRun) dial() error {
 		}
 		b.merging = append(b.merging, merging)
 	}
+
 	if n := slices.Min(b.options.callers); n < len(b.addrs) {
 		b.warn(fmt.Sprintf("a caller uses one address, so --callers %d leaves %d of them idle", n, len(b.addrs)-n))
 	}
@@ -207,6 +217,7 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	if report.Order == 0 {
 		report.Order = uint64(time.Now().UnixNano())
 	}
+
 	load := bench.Load{
 		Conns:    b.conns,
 		Merging:  b.merging,
@@ -221,6 +232,7 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 		Retry:    len(b.addrs) > 1,
 		Scratch:  b.scratch,
 	}
+
 	if b.population != nil {
 		report.Population = b.population.Plan()
 		load.Queries = b.population.Queries(report.Order, o.skew())
@@ -234,13 +246,16 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	if o.loadOnly {
 		return report, nil
 	}
+
 	load.Consistency, err = b.consistency(ctx, load.Queries)
 	if err != nil {
 		return nil, err
 	}
+
 	erase := showProgress(b.env.IO, &load)
 	err = remoteError(strings.Join(b.addrs, ","), b.run(ctx, load, report))
 	erase()
+
 	if errors.As(err, new(*bench.WrongResultError)) {
 		return nil, cli.AfterSignal(err)
 	}
@@ -250,6 +265,7 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	if err := requireDecisions(report.Series); err != nil {
 		return nil, err
 	}
+
 	report.AddTraffic(ctx, &load)
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
@@ -308,6 +324,7 @@ func (b *benchRun) consistency(ctx context.Context, queries *bench.Queries) (*pb
 			Consistency: cli.Latest(),
 			Items:       []*pb.BatchCheckItem{{Object: m.Object, Permission: m.Permission, Subject: m.Subject}},
 		}
+
 		for i, addr := range b.addrs {
 			ctx, cancel := context.WithTimeout(ctx, b.env.Timeout)
 			response, err := pb.NewPermissionServiceClient(b.conns[i]).BatchCheck(ctx, probe)
@@ -318,6 +335,7 @@ func (b *benchRun) consistency(ctx context.Context, queries *bench.Queries) (*pb
 			token = response.GetConsistencyToken()
 		}
 	}
+
 	switch level {
 	case "at-least":
 		return &pb.Consistency{Mode: &pb.Consistency_AtLeast{AtLeast: token}}, nil

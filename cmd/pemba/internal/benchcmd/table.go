@@ -102,6 +102,7 @@ func seriesTable(r *bench.Report) table {
 		Legend: "Callers send their requests at the same time. Rates are medians over the rounds, and percentiles cover the requests of all rounds. " +
 			"Errors are rejected requests, failed attempts and invalid checks. Verified answers were compared with those of an independent implementation.",
 	}
+
 	for i := range r.Series {
 		s := &r.Series[i]
 		t.add(seriesRow(s, "")...)
@@ -111,6 +112,7 @@ func seriesTable(r *bench.Report) table {
 		if s.Behind && r.Rate > 0 {
 			t.paint("requests/s", cli.Caution)
 		}
+
 		for k := range s.Parts {
 			t.add(seriesRow(&s.Parts[k], "of which ")...)
 		}
@@ -118,6 +120,7 @@ func seriesTable(r *bench.Report) table {
 			t.note("%s: %s.", seriesName(s.Op, s.Callers), strings.Join(notes, "; "))
 		}
 	}
+
 	if slices.ContainsFunc(r.Series, func(s bench.Series) bool { return s.ItemsPerSecond != s.PerSecond }) {
 		t.Header[len(t.Header)-1] = "relative items/s"
 		t.Legend += " Items are the checks of a batch, the results of a list, or the tuples of a write. “First” is the time to a list's first result."
@@ -216,6 +219,7 @@ func trafficTables(r *bench.Report) []table {
 	if traffic == nil {
 		return nil
 	}
+
 	const reads = "Reads count the lookups of tuples that a check takes without the cache."
 	var all []table
 	for _, s := range r.Series {
@@ -235,10 +239,12 @@ func trafficTables(r *bench.Report) []table {
 		}
 		all = append(all, t)
 	}
+
 	expensive := table{Title: "Most expensive queries", Header: []string{"query", "reads"}, Legend: reads}
 	for _, e := range traffic.Expensive {
 		expensive.add(e.Query, numfmt.Thousands(e.Reads))
 	}
+
 	queries := table{Title: "Queries", Header: []string{"queries", "distinct", "times sent"}}
 	queries.add(numfmt.Thousands(traffic.Queries), numfmt.Thousands(traffic.Distinct), fmt.Sprintf("%.1f", traffic.Passes))
 	if traffic.Passes >= 2 {
@@ -250,5 +256,6 @@ func trafficTables(r *bench.Report) []table {
 	if traffic.UnknownReads > 0 {
 		queries.note("The reads of %d cached queries are missing. Explaining them needs the read scope, and stops after 10 s.", traffic.UnknownReads)
 	}
+
 	return append(all, expensive, queries)
 }

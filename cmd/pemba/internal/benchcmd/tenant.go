@@ -22,6 +22,7 @@ func (b *benchRun) prepareTenant(ctx context.Context) error {
 		return errors.New("applications use the default tenant, so it gets no generated data; omit --tenant, or measure its own data with --permission")
 	}
 	b.env.Tenant = cmp.Or(b.env.Tenant, benchTenant)
+
 	tenant := bench.Tenant{Conn: b.conns[0], Name: b.env.Tenant, Population: b.population}
 	var err error
 	switch {
@@ -34,6 +35,7 @@ func (b *benchRun) prepareTenant(ctx context.Context) error {
 		defer cancel()
 		err = tenant.RequireLoaded(ctx)
 	}
+
 	var hint string
 	switch {
 	case errors.Is(err, bench.ErrNotLoaded):

@@ -145,6 +145,7 @@ func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, e
 			b.warn(fmt.Sprintf("skipped checks %s: %d", why, before-len(lines)))
 		}
 	}
+
 	file := cli.InputName(b.options.queries)
 	tenant := cmp.Or(b.env.Tenant, "default")
 	tenants := map[string]bool{}
@@ -152,6 +153,7 @@ func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, e
 		tenants[lines[i].Tenant] = true
 	}
 	delete(tenants, "")
+
 	switch names := slices.Sorted(maps.Keys(tenants)); {
 	case len(names) > 1 && !tenants[tenant]:
 		return nil, fmt.Errorf("%s has checks of %d tenants, such as %q, and none of %q; choose one with --tenant", file, len(names), names[0], tenant)
@@ -160,6 +162,7 @@ func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, e
 	case len(names) == 1 && names[0] != tenant:
 		b.warn(fmt.Sprintf("the checks of the tenant %q go to the tenant %q", names[0], tenant))
 	}
+
 	sendsBatches := b.uses(bench.Batch) || (b.uses(bench.Stream) && b.options.batch > 1)
 	if sendsBatches {
 		drop("with contextual tuples, which a batch cannot have for a single check", func(l decisionlog.Line) bool { return len(l.Contextual) > 0 })
@@ -170,6 +173,7 @@ func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, e
 	if len(lines) == 0 {
 		return nil, fmt.Errorf("%s has no checks to send", file)
 	}
+
 	if slices.ContainsFunc(lines, func(l decisionlog.Line) bool { return l.IsContextOmitted }) {
 		b.warn("some checks are sent without their context, which was not recorded; see --decision-log-context of pemba serve")
 	}

@@ -85,6 +85,7 @@ func (t *trialRun) connect() (err error) {
 		return fmt.Errorf("--source %s is also the address of pemba, so the trial would compare a server with itself; "+
 			"start pemba on another port with --listen, and name that with --addr", o.peerAddr)
 	}
+
 	dial := func(s *cli.Servers) (*grpc.ClientConn, error) {
 		conn, err := failover.Dial(s.Addrs[0], append(slices.Clone(s.Options), grpc.WithUserAgent(trial.UserAgent+" "+cli.UserAgent()))...)
 		if err == nil {
@@ -97,6 +98,7 @@ func (t *trialRun) connect() (err error) {
 		return err
 	}
 	t.conn = conn
+
 	if t.api == trial.OpenFGAAPI {
 		peer, err := o.peer.HTTPClient(t.env, o.peerAddr, o.callers)
 		if err != nil {
@@ -186,11 +188,13 @@ func (t *trialRun) readQueries(ctx context.Context) ([]trial.Query, error) {
 		return nil, err
 	}
 	defer in.Close()
+
 	name := cli.InputName(o.queries)
 	file, err := trial.Read(in, name, t.api)
 	if err != nil {
 		return nil, err
 	}
+
 	// A SpiceDB server maps to a single pemba tenant. A trial against OpenFGA covers all OpenFGA stores
 	// unless --tenant is set.
 	tenant := t.env.Tenant
@@ -201,6 +205,7 @@ func (t *trialRun) readQueries(ctx context.Context) ([]trial.Query, error) {
 		return tenant != "" && q.Tenant != "" && q.Tenant != tenant
 	})
 	file.Drop("queries of kinds that --op leaves out", func(q trial.Query) bool { return !slices.Contains(o.ops, string(q.Op)) })
+
 	for _, what := range slices.Sorted(maps.Keys(file.Skipped)) {
 		t.skip(what, file.Skipped[what])
 	}
@@ -259,6 +264,7 @@ func (t *trialRun) probe(ctx context.Context, queries []trial.Query) ([]trial.Qu
 			return nil, fmt.Errorf("ask pemba at %s: %w; check --addr, --key-file and --tls", t.addr, failure)
 		}
 	}
+
 	example := queries[0].Tenant
 	all := len(queries)
 	queries = slices.DeleteFunc(queries, func(q trial.Query) bool { return isMissing[q.Tenant] })
@@ -268,6 +274,7 @@ func (t *trialRun) probe(ctx context.Context, queries []trial.Query) ([]trial.Qu
 		t.report.lacksStores = true
 		t.skip("queries about stores that pemba has no copy of (migrate them, remove them from the log, or use --tenant)", all-len(queries))
 	}
+
 	_, failure := trial.Send(ctx, t.servers[trial.Peer], queries[0], t.env.Timeout)
 	switch {
 	case failure == nil || failure.Kind == trial.InvalidQuery || failure.Kind == trial.TimedOut:
@@ -284,11 +291,13 @@ func (t *trialRun) run(ctx context.Context, queries []trial.Query) {
 	o := t.options
 	stop, cancel := context.WithTimeout(ctx, o.duration)
 	defer cancel()
+
 	var progress *cli.Progress
 	acknowledge := sync.OnceFunc(func() {
 		progress.Erase()
 		fmt.Fprintln(t.env.Err, "finishing the report, which may take a minute if answers differ; another Ctrl-C would lose it")
 	})
+
 	start := time.Now()
 	result := trial.Run(stop, trial.Config{
 		Servers:   t.servers,
@@ -310,10 +319,12 @@ func (t *trialRun) run(ctx context.Context, queries []trial.Query) {
 		},
 	}, queries)
 	progress.Erase()
+
 	if o.queries == "" {
 		// The queries were generated, so there is no need to report how many were left unsent.
 		result.Unsent = 0
 	}
+
 	r := &t.report
 	r.Report = result
 	r.Time = start.UTC()

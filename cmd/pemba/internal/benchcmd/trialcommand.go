@@ -79,12 +79,14 @@ the other server answered.`,
 					o.duration = math.MaxInt64
 				}
 			}
+
 			if err := o.validate(cmd); err != nil {
 				return err
 			}
 			return runTrial(cmd.Context(), env, o)
 		},
 	})
+
 	o.addFlags(cmd)
 	return cmd
 }

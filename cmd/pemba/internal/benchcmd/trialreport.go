@@ -81,6 +81,7 @@ func (r *trialReport) summary() cli.Text {
 		verb = "was"
 	}
 	text := style.Textf("%s of %s %s equal", numfmt.Thousands(r.Equal), numfmt.Count(int64(r.Queries), "answer"), verb)
+
 	separator := " ("
 	for _, part := range []struct {
 		n     int
@@ -95,6 +96,7 @@ func (r *trialReport) summary() cli.Text {
 	if separator == ", " {
 		text = cli.Join(text, ")")
 	}
+
 	if r.Timed == 0 && r.Different > 0 {
 		return cli.Join(text, ".")
 	}
@@ -166,6 +168,7 @@ func (r *trialReport) permissionTable() table {
 		Header: []string{"permission", "operation", "asked", "equal", "different", "changing", "failed", "unverified",
 			peer + " p50", "pemba p50", peer + " p99", "pemba p99"},
 	}
+
 	for _, p := range r.Permissions {
 		row := []string{p.Name, string(p.Op), numfmt.Thousands(p.Queries), numfmt.Thousands(p.Equal)}
 		for _, n := range []int{p.Different, p.Changing, p.Failed, p.Unverified} {
@@ -174,6 +177,7 @@ func (r *trialReport) permissionTable() table {
 		for _, us := range []int64{p.Peer.P50, p.Pemba.P50, p.Peer.P99, p.Pemba.P99} {
 			row = append(row, textIf(p.Timed > 0, timeText(us)))
 		}
+
 		t.add(row...)
 		t.paint("different", cli.Bad)
 		for _, column := range []string{"changing", "failed", "unverified"} {
@@ -181,6 +185,7 @@ func (r *trialReport) permissionTable() table {
 		}
 	}
 	t.dropEmptyColumns()
+
 	if r.Changing > 0 {
 		t.note("Changing answers differed at first, but did not stay the same for %.0f seconds. Writes during the trial and stale caches cause that.",
 			trial.ConfirmTime.Seconds())

@@ -127,10 +127,12 @@ func withVerdicts(data []byte, m protoreflect.Message) ([]byte, error) {
 	if !strings.HasPrefix(string(m.Descriptor().FullName()), "pemba.") {
 		return data, nil
 	}
+
 	var values map[string]json.RawMessage
 	if err := json.Unmarshal(data, &values); err != nil {
 		return nil, err
 	}
+
 	var members [][]byte
 	for i, fields := 0, m.Descriptor().Fields(); i < fields.Len(); i++ {
 		f := fields.Get(i)
@@ -149,6 +151,7 @@ func withVerdicts(data []byte, m protoreflect.Message) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		members = append(members, fmt.Appendf(nil, "%q:%s", f.TextName(), []byte(value)))
 	}
 	return fmt.Appendf(nil, "{%s}", bytes.Join(members, []byte(","))), nil

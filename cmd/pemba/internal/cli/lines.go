@@ -97,6 +97,7 @@ func ReadLines(r io.Reader, file string, visit func(Input) bool) error {
 		unfinished = atEOF && bytes.IndexByte(data, '\n') < 0
 		return bufio.ScanLines(data, atEOF)
 	})
+
 	var export exportCheck
 	n := 0
 	for scanner.Scan() {
@@ -105,6 +106,7 @@ func ReadLines(r io.Reader, file string, visit func(Input) bool) error {
 		if n == 1 {
 			text = strings.TrimPrefix(text, ByteOrderMark)
 		}
+
 		line := Input{Text: strings.Trim(text, " \t\r\v\f"), File: file, Line: n}
 		switch {
 		case line.Text == "":
@@ -119,11 +121,13 @@ func ReadLines(r io.Reader, file string, visit func(Input) bool) error {
 		case unfinished:
 			return line.WrapError(ErrNoFinalNewline)
 		}
+
 		export.addTuple(line.Text)
 		if !visit(line) {
 			return nil
 		}
 	}
+
 	err := scanner.Err()
 	position := Input{File: file, Line: n + 1}
 	switch {

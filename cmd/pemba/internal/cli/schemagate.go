@@ -92,6 +92,7 @@ func (g *SchemaGate) Review(ctx context.Context, env *Env, s *Servers, w SchemaW
 		_ = Println(env.Err, Bad.Text("nothing was written"), ", because the tests of ", InputName(w.File.Name), " fail")
 		return "", ExitStatus(ExitNo)
 	}
+
 	request := DiffRequest(env.Tenant, w.File, Latest())
 	request.AllowUnusedValues = g.AllowUnusedValues
 	diff, err := pb.NewSchemaServiceClient(s).DiffSchema(ctx, request)
@@ -101,6 +102,7 @@ func (g *SchemaGate) Review(ctx context.Context, env *Env, s *Servers, w SchemaW
 	if diff.GetRejected() {
 		return "", errors.New(diff.GetMessage())
 	}
+
 	risks := RisksOf(diff)
 	if len(diff.GetEffects()) > 0 && diff.GetHasTuples() {
 		request.Consistency = Exactly(diff.GetConsistencyToken())
@@ -112,6 +114,7 @@ func (g *SchemaGate) Review(ctx context.Context, env *Env, s *Servers, w SchemaW
 	if len(risks) > 0 {
 		fmt.Fprintln(env.Err)
 	}
+
 	if w.writesTuples() && diff.GetHasTuples() {
 		risks = append(risks, Risk{Kind: RiskTuples})
 	}

@@ -64,6 +64,7 @@ func (t *Table) Print(w io.Writer) error {
 	if len(t.rows) == 0 {
 		return nil
 	}
+
 	g := grid{
 		hasHeader:   len(t.Header) > 0,
 		alignRight:  t.AlignRight,
@@ -71,12 +72,14 @@ func (t *Table) Print(w io.Writer) error {
 		limit:       cmp.Or(t.PipeWidth, math.MaxInt),
 		measure:     utf8.RuneCountInString,
 	}
+
 	escape := strings.NewReplacer("\n", `\u000a`, "\t", `\u0009`).Replace
 	if escaperOf(w) != nil {
 		// Escaping makes text longer, so escape the cells before measuring them.
 		escape = func(text string) string { return Escape(text, "") }
 	}
 	g.rows = t.cells(escape)
+
 	columns := terminalWidth(w)
 	isTerminal := columns > 0
 	if isTerminal {
@@ -86,12 +89,14 @@ func (t *Table) Print(w io.Writer) error {
 	if isTerminal && slices.ContainsFunc(parts, grid.needsRecords) {
 		parts = g.records()
 	}
+
 	for i, part := range parts {
 		if i > 0 {
 			if err := Println(w); err != nil {
 				return err
 			}
 		}
+
 		widths := part.widths()
 		if isTerminal {
 			widths = part.narrowedWidths()

@@ -15,6 +15,7 @@ func ParseTupleLine(line string) (tuple.Tuple, error) {
 	if !strings.HasPrefix(line, "{") {
 		return tuple.ParseTuple(line)
 	}
+
 	decoder := json.NewDecoder(strings.NewReader(line))
 	decoder.DisallowUnknownFields()
 	// The pointers distinguish an empty value from a missing one. An empty value must be an error, because
@@ -24,6 +25,7 @@ func ParseTupleLine(line string) (tuple.Tuple, error) {
 		Caveat  *string `json:"caveat"`
 		Expires *string `json:"expire_time"`
 	}
+
 	err := decoder.Decode(&j)
 	if (j.Caveat != nil && *j.Caveat == "") || (j.Expires != nil && *j.Expires == "") {
 		return tuple.Tuple{}, fmt.Errorf("tuple %q: a caveat or an expiry is empty; give a value, or omit the field", line)
@@ -34,6 +36,7 @@ func ParseTupleLine(line string) (tuple.Tuple, error) {
 	if err != nil {
 		return tuple.Tuple{}, fmt.Errorf(`tuple %q: expected {"object":"doc:readme","relation":"viewer","subject":"user:ann"}: %w`, line, err)
 	}
+
 	if j.Caveat != nil {
 		j.TupleJSON.Caveat = *j.Caveat
 	}

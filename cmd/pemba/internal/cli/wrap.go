@@ -17,11 +17,13 @@ func PrintWrapped(w io.Writer, text Text) error {
 	if g.limit == 0 {
 		return Print(w, text)
 	}
+
 	// Escaping and tab expansion make the text longer, so apply them before measuring it.
 	var escaped, wrapped Text
 	for _, s := range text {
 		escaped = append(escaped, span{s.style, strings.ReplaceAll(escapeLines(s.text), "\t", "    ")})
 	}
+
 	offset := 0
 	for line := range strings.Lines(escaped.String()) {
 		content := strings.TrimSuffix(line, "\n")
@@ -30,6 +32,7 @@ func PrintWrapped(w io.Writer, text Text) error {
 		if column == "" || g.limit-indent < max(minWrapWidth, g.widestWord(Plain.Text(content[len(column):]))) {
 			indent = len(content) - len(strings.TrimLeft(content, " ")) + 2*columnGap
 		}
+
 		for i, part := range g.wrap(escaped.slice(offset, offset+len(content)), g.limit, g.limit-indent) {
 			if i > 0 {
 				wrapped = append(wrapped, span{Plain, "\n"})

@@ -57,6 +57,7 @@ func Create(c Config) (*Dir, error) {
 	if err := checkDays(c.Days); err != nil {
 		return nil, err
 	}
+
 	plan, err := Plan{Names: c.Names}.withNodes(c.Nodes)
 	if err != nil {
 		return nil, err
@@ -65,6 +66,7 @@ func Create(c Config) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	ca, caKeyPEM, err := newCA()
 	if err != nil {
 		return nil, err
@@ -87,6 +89,7 @@ func Create(c Config) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if _, err := createFiles(append(files, nodeFiles...)); err != nil {
 		return nil, err
 	}
@@ -191,6 +194,7 @@ func (d *Dir) nodeFiles(plan Plan, nodes []Node, keys []byte, bootstrap bool) ([
 	if err != nil {
 		return nil, err
 	}
+
 	var files []newFile
 	for _, n := range nodes {
 		key, keyPEM, err := newPrivateKey()
@@ -205,6 +209,7 @@ func (d *Dir) nodeFiles(plan Plan, nodes []Node, keys []byte, bootstrap bool) ([
 		if err != nil {
 			return nil, err
 		}
+
 		files = append(files,
 			newFile{d.Path(n.ID, ConfigFile), config, publicMode},
 			newFile{d.Path(n.ID, CACertFile), d.ca.trustedPEM, publicMode},

@@ -39,6 +39,7 @@ func (p Plan) nodeConfig(n Node, clusterDir string, bootstrap bool) ([]byte, err
 			&yaml.Node{Kind: yaml.ScalarNode, Value: flag, HeadComment: comment},
 			&yaml.Node{Kind: yaml.ScalarNode, Value: value})
 	}
+
 	clientPort, nodePort, adminPort := n.ports()
 	set("node-id", n.ID, `The flags of "pemba serve". "pemba config check --config FILE" checks this file.`)
 	set("data-dir", dataDir, "")
@@ -47,10 +48,12 @@ func (p Plan) nodeConfig(n Node, clusterDir string, bootstrap bool) ([]byte, err
 	set("advertise-addr", hostPort(n.Host, nodePort), "")
 	set("admin-addr", hostPort(adminHost, adminPort),
 		"Metrics and probes, without authentication. For Prometheus on another machine, use a private address.")
+
 	set("join", strings.Join(p.ClientAddrs(), ","), "")
 	if bootstrap {
 		set("bootstrap-expect", strconv.Itoa(len(p.Nodes)), "Delete bootstrap-expect once the cluster exists.")
 	}
+
 	set("keys-file", path.Join(keysDir, KeysFile), "")
 	for _, prefix := range []string{"", "node-"} {
 		set(prefix+"tls-cert", path.Join(certDir, NodeCertFile), "")

@@ -150,6 +150,7 @@ func (p Plan) validate() error {
 			return err
 		}
 	}
+
 	nodeIDByAddr := map[string]string{}
 	for _, n := range p.Nodes {
 		if err := cmp.Or(checkHost(n.Host), server.CheckNodeID(n.ID)); err != nil {
@@ -162,6 +163,7 @@ func (p Plan) validate() error {
 		if system.IsLoopback(n.Host) != p.IsLocal() {
 			return fmt.Errorf("%s and %s cannot reach each other; use loopback addresses for all nodes or for none", p.Nodes[0].Host, n.Host)
 		}
+
 		host := n.Host
 		if host == "localhost" {
 			host = "127.0.0.1"

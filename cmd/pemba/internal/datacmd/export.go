@@ -61,12 +61,14 @@ func runExport(ctx context.Context, env *cli.Env, s *cli.Servers, o *exportOptio
 	if err != nil {
 		return err
 	}
+
 	e := &exportPrinter{env: env, servers: s, request: client.ExportRequest{Filter: filter, Consistency: consistency}, schemaFile: o.schemaFile}
 	defer func() {
 		if e.schema != nil {
 			e.schema.Discard()
 		}
 	}()
+
 	if o.out == "" {
 		if !cli.IsTerminal(env.Out) {
 			e.progress = env.NewProgress("tuples")
@@ -76,6 +78,7 @@ func runExport(ctx context.Context, env *cli.Env, s *cli.Servers, o *exportOptio
 		}
 		return e.commitSchema()
 	}
+
 	if o.out == o.schemaFile {
 		return fmt.Errorf("--out and --schema-file are both %s; use two files", o.out)
 	}
@@ -84,6 +87,7 @@ func runExport(ctx context.Context, env *cli.Env, s *cli.Servers, o *exportOptio
 		return err
 	}
 	defer file.Discard()
+
 	e.progress = env.NewProgress("tuples")
 	if err := e.writeTo(ctx, file); err != nil {
 		return err
@@ -94,6 +98,7 @@ func runExport(ctx context.Context, env *cli.Env, s *cli.Servers, o *exportOptio
 	if err := e.commitSchema(); err != nil {
 		return err
 	}
+
 	if env.JSON {
 		return cli.PrintJSON(env.Out, map[string]any{"tuple_count": e.count, "consistency_token": e.token})
 	}

@@ -68,6 +68,7 @@ To copy data from a running SpiceDB or OpenFGA, use "pemba migrate".`,
   generate | pemba import - --id night-2024-05-01`,
 		Args: cli.ExactArgs(1),
 	}
+
 	cmd.Flags().StringVar(&o.id, "id", "", "import ID, for --resume (default: derived from the input)")
 	cmd.Flags().BoolVar(&o.resume, "resume", false, "resume after the last durable batch of the import with this ID")
 	cmd.Flags().IntVar(&o.batch, "batch-size", defaultBatch, "tuples per atomic write, 1 to 10,000")
@@ -77,6 +78,7 @@ To copy data from a running SpiceDB or OpenFGA, use "pemba migrate".`,
 	env.AddFileFlags(cmd)
 	env.AddReasonFlag(cmd)
 	cmd.Flags().StringVar(&o.storeID, "store-id", "", "`ID` of the store that a store file creates")
+
 	return env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return importFile(ctx, env, s, cmd, o, args[0])
 	})
@@ -128,12 +130,14 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 	if err != nil {
 		return err
 	}
+
 	if file.Kind == validationfile.OpenFGAStoreFile && env.Tenant == "" {
 		return importOpenFGAStore(ctx, env, s, cmd, o, file)
 	}
 	if err := cli.RejectFlags(cmd, "with --tenant, or with a file that is not a store file", "store-id"); err != nil {
 		return err
 	}
+
 	var in *importInput
 	switch {
 	case file.Kind == validationfile.SchemaFile || file.Kind == validationfile.ModelFile:
@@ -146,10 +150,12 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 	if err != nil {
 		return err
 	}
+
 	s = s.Retrying()
 	if err := checkBatch(o.batch); err != nil {
 		return err
 	}
+
 	if file.HasSchema() {
 		in.constraints = cli.ConstraintsOf(file)
 		in.comparedAt, err = o.gate.Review(ctx, env, s, cli.SchemaWrite{File: file, WithTuples: true})
@@ -159,6 +165,7 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 	if err != nil {
 		return err
 	}
+
 	return importTuples(ctx, env, s, cmd, o, in)
 }
 
@@ -231,12 +238,14 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	if err != nil {
 		return wrapBatchError(s, err)
 	}
+
 	if !plan.IsFirst() {
 		cli.WarnOfHazards(env.IO, plan.Hazards()...)
 	}
 	if o.gate.DryRun {
 		return nil
 	}
+
 	// The default ID is the first 8 bytes of the digest, followed by the name of the file.
 	id := cmp.Or(o.id, fmt.Sprintf("%.8x-%s", in.digest, nameForID(in.name)))
 	progress = env.NewProgress("tuples")
@@ -245,6 +254,7 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	for _, w := range result.SchemaWarnings {
 		cli.PrintSchemaWarning(env.IO, w)
 	}
+
 	switch {
 	case err == nil:
 		return printResult(env.IO, result)
@@ -253,12 +263,14 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	case result.Written == 0 && !cli.IsUnknownOutcome(err):
 		return wrapBatchError(s, err)
 	}
+
 	if in.schema != "" && !o.gate.Allow.Covers(cli.Risk{Kind: cli.RiskTuples}) {
 		// A resumed import will find tuples in the tenant, so the suggested command needs "--allow tuples".
 		if err := cmd.Flags().Set("allow", string(cli.RiskTuples)); err != nil {
 			return err
 		}
 	}
+
 	// After a permanent error, the user will edit the file before resuming. That changes the default ID,
 	// which includes a hash of the file, so the suggested command must give the ID explicitly.
 	needsID := o.id != "" || !client.IsTemporary(err)

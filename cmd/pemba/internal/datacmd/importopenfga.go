@@ -20,6 +20,7 @@ func importOpenFGAStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *
 	if err := cli.RejectFlags(cmd, "when a store file creates a new store", unused...); err != nil {
 		return err
 	}
+
 	id := o.storeID
 	if !cmd.Flags().Changed("store-id") {
 		id = migrate.NewStoreID()
@@ -27,6 +28,7 @@ func importOpenFGAStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *
 	if err := authz.CheckOpenFGAStoreID(id); err != nil {
 		return fmt.Errorf("--store-id: %w", err)
 	}
+
 	tested, err := file.Validate(ctx)
 	if err != nil {
 		return err
@@ -41,6 +43,7 @@ func importOpenFGAStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *
 	if o.gate.DryRun {
 		return nil
 	}
+
 	s = s.Retrying()
 	model := authz.Model{Original: file.Model, Schema: file.Schema.Text}
 	result, err := migrate.CreateStore(ctx, s.Client, id, file.StoreName, model, tested.Tuples, env.NewProgress("tuples"))
@@ -50,6 +53,7 @@ func importOpenFGAStore(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *
 	if err != nil {
 		return s.WrapError(err)
 	}
+
 	if env.JSON {
 		return cli.PrintJSON(env.Out, map[string]any{"tenant": result.Tenant, "tuple_count": result.Tuples, "consistency_token": result.Token})
 	}

@@ -147,6 +147,7 @@ func (p *migrationPrinter) printResults(results []migrate.Result) error {
 		}
 		findings += r.Findings()
 	}
+
 	// Print the problems last, so that they are not buried among the successful results.
 	for _, r := range results {
 		p.printFindings(r)
@@ -158,6 +159,7 @@ func (p *migrationPrinter) printResults(results []migrate.Result) error {
 		p.printf("do not cut over yet; fix the above, and %s", resumeHint)
 		return cli.ExitStatus(cli.ExitNo)
 	}
+
 	migrated := "tenant " + results[0].Tenant
 	if len(results) > 1 {
 		migrated = fmt.Sprintf("all %d stores", len(results))

@@ -60,6 +60,7 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 	if err != nil {
 		return err
 	}
+
 	preview := &pb.Offboarding{}
 	request := &pb.PreviewOffboardingRequest{Tenant: o.env.Tenant, Subject: tuplepb.Subject(subject)}
 	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.PreviewOffboarding, request, func(part *pb.PreviewOffboardingResponse) {
@@ -68,12 +69,14 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 	if err != nil {
 		return err
 	}
+
 	if remaining := preview.GetRemainingAccess(); remaining.GetSubjectUnknown() {
 		cli.Warnf(o.env.Err, "%s; unless it has been offboarded before, check the ID and the tenant", remaining.GetSubjectUnknownMessage())
 	}
 	if o.dryRun || len(preview.GetDeletedTuples()) == 0 {
 		return o.finish(preview, "to delete")
 	}
+
 	// With --yes, nobody reviews the preview, so do not require the deletion to match it. That requirement
 	// would let the subject block its own offboarding by changing a tuple after the preview.
 	confirmation := &pb.OffboardRequest{Tenant: o.env.Tenant, Subject: request.GetSubject(), SkipPreview: o.yes}
@@ -87,6 +90,7 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 			return err
 		}
 	}
+
 	result := &pb.Offboarding{}
 	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.Offboard, confirmation, func(part *pb.OffboardResponse) { proto.Merge(result, part.GetOffboarding()) })
 	if err != nil {
@@ -96,6 +100,7 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 		}
 		return &cli.HintError{Err: s.WrapWriteError(err, "the outcome is unknown"), Hint: hint, OnSignal: true}
 	}
+
 	err = o.finish(result, "deleted")
 	fmt.Fprintln(o.env.Err, o.undoHint(subject, result, result.GetRemainingAccess().GetConsistencyToken()))
 	return err
@@ -146,10 +151,12 @@ func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, lim
 			fmt.Fprintf(w, "  ... and %d more, which --dry-run prints\n", n-limit)
 		}
 	}
+
 	printList(cli.Heading, "tuples "+deletedHeading, len(o.GetDeletedTuples()), func(i int) string { return tuplepb.From(o.GetDeletedTuples()[i]).String() })
 	printList(cli.Heading, "tuples kept", len(o.GetKeptTuples()), func(i int) string {
 		return tuplepb.From(o.GetKeptTuples()[i].GetTuple()).String() + ": " + o.GetKeptTuples()[i].GetMessage()
 	})
+
 	heading := "permissions that lose their last holder"
 	if !o.GetOrphansComplete() {
 		cli.Warnf(w, "the search for %s was cut short", heading)
@@ -163,6 +170,7 @@ func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, lim
 		}
 		return line
 	})
+
 	remaining := o.GetRemainingAccess()
 	heading = "access that remains"
 	if !remaining.GetComplete() {
@@ -173,6 +181,7 @@ func printOffboarding(w io.Writer, o *pb.Offboarding, deletedHeading string, lim
 	if o.GetKeepsAccess() {
 		style = cli.Bad
 	}
+
 	printList(style, heading, len(remaining.GetRows()), func(i int) string {
 		row := remaining.GetRows()[i]
 		var ways []string

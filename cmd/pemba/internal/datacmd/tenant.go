@@ -49,6 +49,7 @@ With --store-name, the tenant is an OpenFGA store, and NAME is the store's ID. I
 		}
 		return cli.PrintToken(env.IO, token)
 	})
+
 	cmd.Flags().StringVar(&storeName, "store-name", "", "create an OpenFGA store with this `TEXT` as its name")
 	return cmd
 }

@@ -35,6 +35,7 @@ missing, nothing is written. The command needs the read and write scopes.
 		Args: cli.ExactArgs(2),
 	}, cli.Retrying(u.run))
 	u.cmd = cmd
+
 	f := cmd.Flags()
 	f.StringVar(&u.filter, "filter", "", "only tuples that match this `FILTER`")
 	addPrefixFlag(cmd, &u.prefix)
@@ -68,6 +69,7 @@ func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
 	if err != nil {
 		return err
 	}
+
 	changes, err := bulk.NewUndo(ctx, s.Client, bulk.UndoConfig{From: args[0], To: args[1], Filter: filter, Only: kind})
 	if err != nil {
 		return s.WrapError(err)
@@ -78,6 +80,7 @@ func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
 	if err := u.printPlan(changes); err != nil || u.dryRun {
 		return err
 	}
+
 	plan, err := changes.Plan(ctx, bulk.Config{BatchSize: u.batch, AllowUnsafe: true})
 	if err != nil {
 		return wrapBatchError(s, err)
@@ -88,6 +91,7 @@ func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
 			return err
 		}
 	}
+
 	result, err := plan.Write(ctx)
 	if err != nil {
 		err = wrapWriteError(s, err, bulk.OpTouch, result.Written)
@@ -96,6 +100,7 @@ func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
 		}
 		return err
 	}
+
 	if skipped := plan.Len() - int(result.Written); skipped > 0 {
 		fmt.Fprintf(u.env.Err, "note: %s changed after the plan and %s left alone\n", cli.TuplesText(skipped), wasOrWere(uint64(skipped)))
 	}
@@ -136,6 +141,7 @@ func (u *undo) printPlan(changes *bulk.Undo) error {
 		destination = u.env.Out
 	}
 	out := cli.NewBuffer(destination)
+
 	counts := map[undoAction]int{}
 	isShortened := false
 	for c := range changes.Changes() {
@@ -150,11 +156,13 @@ func (u *undo) printPlan(changes *bulk.Undo) error {
 	if err := out.Flush(); err != nil {
 		return err
 	}
+
 	if isShortened {
 		fmt.Fprintln(u.env.Err, "... --dry-run prints the whole plan")
 	}
 	fmt.Fprintf(u.env.Err, "plan: %d to restore, %d to reset, %d to delete; %d changed again and skipped\n",
 		counts[restoreAction], counts[resetAction], counts[deleteAction], counts[skipAction])
+
 	if changes.SchemaChanged() {
 		fmt.Fprintln(u.env.Err, "note: the schema changed between these tokens, which is not reverted")
 	}

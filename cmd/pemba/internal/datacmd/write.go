@@ -84,6 +84,7 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	if err != nil {
 		return err
 	}
+
 	readsStdin := slices.Contains(args, "-")
 	if readsStdin && o.print && !o.isAtomic() {
 		// Do not wait for the end of the input. The program that produces it may wait to see each tuple
@@ -95,6 +96,7 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 		}
 		return writePlan(ctx, env, s, plan, o)
 	}
+
 	// Planning reads the input more than once, so standard input has to be stored first.
 	var stdin inputs
 	if readsStdin {
@@ -105,6 +107,7 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 		defer release()
 		stdin = cli.FileLines(ctx, data, "")
 	}
+
 	plan, err := bulk.NewPlan(ctx, s.Client, parseUpdates(expandArgs(args, stdin), o.op), config)
 	if errors.Is(err, bulk.ErrAuthorizedNotAtomic) {
 		return fmt.Errorf("--if-allowed is one atomic write of up to %d different tuples and %d KiB; remove duplicates, or change fewer tuples",
@@ -117,6 +120,7 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	if err != nil {
 		return wrapBatchError(s, err)
 	}
+
 	cli.WarnOfHazards(env.IO, plan.Hazards()...)
 	return writePlan(ctx, env, s, plan, o)
 }

@@ -101,6 +101,7 @@ func (c *checker) checkPrivileges(ctx context.Context) error {
 		return fmt.Errorf("cannot create the tables: %w; run CREATE SCHEMA %s AUTHORIZATION OWNER and GRANT OWNER TO %s, with a role of your choice as OWNER",
 			err, schema, c.conn.Config().User)
 	}
+
 	var owner, deniedFunctions, writers, openSchemas string
 	var isMember, canLogIn bool
 	err := c.conn.QueryRow(ctx, privilegesSQL, schema, c.at.CreateSQL()).Scan(&owner, &isMember, &canLogIn, &deniedFunctions, &writers, &openSchemas)
@@ -113,6 +114,7 @@ func (c *checker) checkPrivileges(ctx context.Context) error {
 	case deniedFunctions != "":
 		return fmt.Errorf("nodes need functions that the login may not call; run GRANT EXECUTE ON FUNCTION %s TO %s", deniedFunctions, owner)
 	}
+
 	var version int
 	if err := c.conn.QueryRow(ctx, "SELECT version FROM "+schema+".format").Scan(&version); err != nil {
 		return fmt.Errorf("read the version of the tables: %w", err)
@@ -120,15 +122,18 @@ func (c *checker) checkPrivileges(ctx context.Context) error {
 	if err := pglog.Formats.Check(version); err != nil {
 		return fmt.Errorf("the tables in the schema %s cannot be used: %w", schema, err)
 	}
+
 	// A hosting provider may block a function even though the login has the privilege to call it, so try
 	// calling the functions.
 	if _, err := c.conn.Exec(ctx, fmt.Sprintf("SELECT pg_current_xact_id(), %[1]s.changed_tenants((%[1]s.changed_tenants('')).until)", schema)); err != nil {
 		return fmt.Errorf("the server rejects a function that nodes need: %w", err)
 	}
+
 	err = c.conn.QueryRow(ctx, "SELECT count(*) FROM "+schema+".nodes WHERE is_running AND seen > now() - interval '15 seconds'").Scan(&c.running)
 	if err != nil {
 		return fmt.Errorf("count the running nodes: %w", err)
 	}
+
 	c.report(OK, "nodes can keep their tables in the schema %s, with the owner %s", schema, owner)
 	if canLogIn {
 		c.report(Warning, "the owner %s is a login, which cannot be replaced while it owns the tables; use a role with NOLOGIN, and grant it to the logins", owner)

@@ -60,6 +60,7 @@ func Parse(file string, data []byte) (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if c.OriginalRequest != fromHeaders && c.OriginalRequest != fromRequestLine {
 		return nil, c.errorAt(lines.OriginalRequest.Line,
 			fmt.Errorf("set original_request to %s for nginx, Traefik and Caddy, or to %s for Envoy", fromHeaders, fromRequestLine))
@@ -71,11 +72,13 @@ func Parse(file string, data []byte) (*Config, error) {
 	if len(c.Routes) == 0 {
 		return nil, c.errorAt(1, errors.New("the file has no routes"))
 	}
+
 	// The gateways strip X-Forwarded-Path and X-Forwarded-Prefix, but only in this spelling.
 	names := []string{"Authorization", "X-Forwarded-Path", "X-Forwarded-Prefix", subjectHeader, c.Subject.Header}
 	for _, name := range append(names, forwardedHeaders...) {
 		c.headers[foldName(name)] = http.CanonicalHeaderKey(name)
 	}
+
 	mux := http.NewServeMux()
 	for i, r := range c.Routes {
 		r.Line = lines.Routes[i].Line

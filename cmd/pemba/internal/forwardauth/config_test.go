@@ -14,6 +14,7 @@ func TestParse_ReportsMistakesWithTheirLine(t *testing.T) {
 	withSubject := func(subject string) string {
 		return "original_request: request-line\nsubject: " + subject + "\n" + routes
 	}
+
 	for _, c := range [][2]string{
 		{"", ":1: the file is empty"},
 		{preamble, ":1: the file has no routes"},

@@ -44,6 +44,7 @@ func parseRequest(method, host, uri string) (*request, error) {
 	if len(method)+len(host)+len(uri) > maxURL {
 		return nil, fmt.Errorf("the URL is longer than %d bytes", maxURL)
 	}
+
 	path, query, _ := strings.Cut(uri, "?")
 	hostParts := hostSyntax.FindStringSubmatch(host)
 	switch {
@@ -58,6 +59,7 @@ func parseRequest(method, host, uri string) (*request, error) {
 	case overridesMethod(query):
 		return nil, errors.New("the query overrides the method")
 	}
+
 	r := &request{method: method, host: hostParts[1], hasTrailingSlash: strings.HasSuffix(path, "/")}
 	r.foldedHost = strings.ToLower(strings.TrimSuffix(r.host, "."))
 	r.raw = strings.Split(strings.TrimSuffix(path, "/"), "/")[1:]

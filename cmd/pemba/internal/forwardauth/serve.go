@@ -46,6 +46,7 @@ func (a *Authorizer) Serve(ctx context.Context, listener, admin net.Listener, re
 		return err
 	}
 	a.report(err)
+
 	for {
 		select {
 		case <-ctx.Done():
@@ -133,12 +134,14 @@ func (a *Authorizer) activate(ctx context.Context, config *Config) error {
 			return config.errorAt(route.Line, fmt.Errorf("trial check for %q: %w", route.Match, err))
 		}
 	}
+
 	// An outage of the current issuer must not block a reload, which may revoke access.
 	if jwt := config.Subject.JWT; jwt != nil && !(a.isReady.Load() && jwt.hasSameKeys(a.config.Load().Subject.JWT)) {
 		if err := jwt.issuer.FetchKeys(ctx, jwt.verifier); err != nil {
 			return config.errorAt(config.subjectLine, fmt.Errorf("%w; %w", err, errNoKeys))
 		}
 	}
+
 	if config.Subject.Header != "" {
 		a.log.Warn("the subject comes from a header; unless the gateway overwrites it, anybody can impersonate anybody", "header", config.Subject.Header)
 	}

@@ -113,10 +113,12 @@ func (c *Config) verifyBearer(ctx context.Context, authorization string) (identi
 	if !strings.EqualFold(scheme, "Bearer") {
 		return identity{}, fmt.Errorf("%w: the request has no bearer token", errNoIdentity)
 	}
+
 	digest := sha256.Sum256([]byte(token))
 	if user, ok := c.tokens.lookup(digest, time.Now()); ok {
 		return user, nil
 	}
+
 	jwt := c.Subject.JWT
 	claims, err := jwt.issuer.Verify(ctx, jwt.verifier, strings.TrimLeft(token, " "))
 	if err == nil && jwt.ClientIDs != nil {
@@ -134,10 +136,12 @@ func (c *Config) verifyBearer(ctx context.Context, authorization string) (identi
 	case err != nil:
 		return identity{}, err
 	}
+
 	user := c.identityIn(claims)
 	if !tuple.ValidID(user.id) {
 		return identity{}, fmt.Errorf("%w: the claim %s is missing, is unverified, or is not a string with a valid ID", errNoIdentity, jwt.SubjectClaim)
 	}
+
 	verified := verifiedToken{user: user, verifyTime: time.Now(), expireTime: claims.Expiry}
 	if len(user.claims) > 0 {
 		verified.claimBytes = len(token)

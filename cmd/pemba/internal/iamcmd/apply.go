@@ -45,6 +45,7 @@ bindings and the last owners are always kept.`,
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return runApply(ctx, env.IO, fileServer{Servers: s, stdio: env.IO, includeExpired: true}, files, o)
 	})
+
 	// Parse the files before connecting, so that errors in them are reported even without a server.
 	onServer := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -58,6 +59,7 @@ bindings and the last owners are always kept.`,
 		}
 		return onServer(cmd, args)
 	}
+
 	cmd.Flags().BoolVar(&o.yes, "yes", false, "make the changes without prompting")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "only print the changes; exit with code 1 if there are any")
 	cmd.Flags().BoolVar(&o.prune, "prune", false, "delete anything the files do not list, in the sections they contain")
@@ -128,10 +130,12 @@ func runApply(ctx context.Context, stdio *cli.IO, f fileServer, files []*iamfile
 	if caller.ID == "" {
 		return errors.New("this binary cannot read the IAM token, so it cannot protect the account that runs it; use the version of the server")
 	}
+
 	plan, err := iamfile.NewPlan(ctx, f, files, iamfile.Options{Catalog: roles, Caller: caller, Now: time.Now().UnixNano(), Prune: o.prune, DryRun: o.dryRun})
 	if err != nil {
 		return reportErrors(stdio, err)
 	}
+
 	changes, err := printPlan(stdio, plan)
 	if o.dryRun || !o.yes {
 		for _, step := range plan.Steps {
@@ -144,12 +148,14 @@ func runApply(ctx context.Context, stdio *cli.IO, f fileServer, files []*iamfile
 	case o.dryRun:
 		return cli.ExitStatus(cli.ExitNo)
 	}
+
 	// Check for missing client secrets up front, so that the plan does not fail halfway.
 	for _, step := range plan.Steps {
 		if _, err := providerRequest(step); err != nil {
 			return fmt.Errorf("nothing was done: %w", err)
 		}
 	}
+
 	if !o.yes {
 		if err := stdio.Confirm(ctx, fmt.Sprintf("Changes: %d. Continue? [y/N] ", changes)); err != nil {
 			return err

@@ -37,6 +37,7 @@ you have the permission audit-trails.events.list, for example with the role audi
 				return err
 			}
 		}
+
 		missing := ""
 		err := printRows(env.IO, "TIME EVENT STATUS BY RESOURCE", func(token string) ([]*iamv1.AuditEvent, string, error) {
 			request.PageToken = token
@@ -51,6 +52,7 @@ you have the permission audit-trails.events.list, for example with the role audi
 		}
 		return err
 	})
+
 	resourceArg.addFlag(cmd, &resourceFlag, "resource", "only events for this %s and everything below it")
 	argument{placeholder: "CALLER", resolve: resolver.subject}.addFlag(cmd, &subjectFlag, "caller",
 		"only calls by this %s, written as a subject; includes calls that impersonate another account")

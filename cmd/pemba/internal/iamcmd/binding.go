@@ -52,6 +52,7 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 		if err != nil {
 			return err
 		}
+
 		var expiresAt *timestamppb.Timestamp
 		if cmd.Flags().Changed("duration") {
 			if lifetime < time.Second {
@@ -59,6 +60,7 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 			}
 			expiresAt = timestamppb.New(time.Now().Add(lifetime).Round(time.Second))
 		}
+
 		r := &iamv1.UpdateAccessBindingsRequest{Resource: resource}
 		var inputs []cli.Input
 		for _, text := range args[2:] {
@@ -70,6 +72,7 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 			binding := &iamv1.AccessBinding{RoleId: args[1], Subject: subject, ExpireTime: expiresAt}
 			r.AccessBindingDeltas = append(r.AccessBindingDeltas, &iamv1.AccessBindingDelta{Action: action, AccessBinding: binding})
 		}
+
 		reply, err := callMutation(ctx, s, "the change", newAdmin, iamv1.AdminServiceClient.UpdateAccessBindings, r)
 		if err != nil {
 			return cli.WithInputs(err, inputs)
@@ -77,6 +80,7 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 		printWarnings(env.IO, reply.GetWarnings())
 		return printDeltas(env.IO, reply.GetEffectiveDeltas())
 	})
+
 	if action == iamv1.AccessBindingDelta_ACTION_ADD {
 		cmd.Flags().DurationVar(&lifetime, "duration", 0, "grant the role only for this `DURATION`, such as 2h; without it, an existing expiry is kept")
 	}

@@ -62,6 +62,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 		if err != nil {
 			return err
 		}
+
 		r.CookieMaxAge = loginAge(maxAge)
 		r.Name = args[0]
 		r.Description = meta.description
@@ -70,17 +71,20 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 		r.Issuer = provider.issuer
 		r.SsoUrl = provider.issuer
 		r.SsoBinding = samlpb.BindingType_REDIRECT
+
 		created := &samlpb.Federation{}
 		op, err := callOperation(ctx, s, "creating the federation", newFederations, samlpb.FederationServiceClient.Create, r)
 		id, err := createdID(op, err, created)
 		if err != nil {
 			return err
 		}
+
 		if _, err := setProvider(ctx, s, id, setRequest); err != nil {
 			return fmt.Errorf("federation %s was created, but its users cannot sign in yet; continue with \"pemba iam federation update\": %w", id, err)
 		}
 		return printCreatedID(env.IO, created, id)
 	})
+
 	meta.add(cmd)
 	provider.add(cmd)
 	addMaxLoginAge(cmd, &maxAge, "10m to 12h")
@@ -115,6 +119,7 @@ mapping and --create-users also apply to a new issuer, so change them first.
 		case errUnchanged != nil:
 			return errUnchanged
 		}
+
 		for i, path := range mask.Paths {
 			mask.Paths[i] = cmp.Or(federationFields[path], path)
 		}
@@ -124,9 +129,11 @@ mapping and --create-users also apply to a new issuer, so change them first.
 		r.Name = meta.name
 		r.Description = meta.description
 		r.Labels = meta.labels
+
 		op, err := callOperation(ctx, s, "updating the federation", newFederations, samlpb.FederationServiceClient.Update, r)
 		return printOperation(env.IO, op, err)
 	})
+
 	meta.addUpdate(cmd)
 	provider.addUpdate(cmd)
 	addMaxLoginAge(cmd, &maxAge, "10m to 12h")

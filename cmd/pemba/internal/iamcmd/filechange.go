@@ -79,6 +79,7 @@ func (f fileServer) create(ctx context.Context, n *iamfile.Node) (string, error)
 	parentID := n.Parent.ID
 	description := n.Text("description")
 	labels := n.Map("labels")
+
 	switch n.Kind {
 	case iamfile.Cloud:
 		op, err := callOperation(ctx, f.Servers, action, newClouds, rmpb.CloudServiceClient.Create,
@@ -117,6 +118,7 @@ func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, a
 	parentID := n.Parent.ID
 	description := n.Text("description")
 	labels := n.Map("labels")
+
 	switch n.Kind {
 	case iamfile.Group:
 		op, err := callOperation(ctx, f.Servers, action, newGroups, ompb.GroupServiceClient.Create,
@@ -150,6 +152,7 @@ func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, a
 		if err != nil {
 			return "", err
 		}
+
 		added := &samlpb.AddFederatedUserAccountsResponse{}
 		if err := op.GetResponse().UnmarshalTo(added); err != nil {
 			return "", err
@@ -204,6 +207,7 @@ func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string
 	mask := &fieldmaskpb.FieldMask{Paths: fields}
 	description := n.Text("description")
 	labels := n.Map("labels")
+
 	var err error
 	switch n.Kind {
 	case iamfile.Organization:

@@ -30,6 +30,7 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 	if n.Kind != iamfile.Federation {
 		return nil, nil
 	}
+
 	createsProvider := step.Action == iamfile.Create && n.Text("issuer") != ""
 	// changes reports whether the step sets any of the given fields. A step that creates a federation with an
 	// issuer sets every field.
@@ -39,6 +40,7 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 	if !changes("issuer", "client_ids", "name_claim", "groups_claim", "trust_email", "console_client_id", "has_console_client_secret") {
 		return nil, nil
 	}
+
 	// Reject loosening a federation's settings while changing its provider. The federation is written first,
 	// so the old provider would briefly be active with the looser settings.
 	oldIssuer, _ := n.Current["issuer"].(string) // A new federation has no fields yet.
@@ -47,6 +49,7 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 			return nil, fmt.Errorf("%s: apply the change of its identity provider first, and turn on %s in a second run", n, field)
 		}
 	}
+
 	// The request replaces the whole provider, using values read during planning for any fields that the file
 	// omits. Include the generation from that read, so that the request cannot overwrite a concurrent change.
 	generation, _ := n.Current["generation"].(int64)
@@ -59,6 +62,7 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 		ConsoleClientId: n.Text("console_client_id"),
 		Generation:      generation,
 	}}
+
 	hasSecret, isListed := n.Declared.Fields["has_console_client_secret"].(bool)
 	// A secret is valid for only one client at one issuer, so a different client needs a new secret. If
 	// console_client_id is not set, the console's client is the first entry of client_ids.

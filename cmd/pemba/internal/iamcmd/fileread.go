@@ -226,10 +226,12 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 			}
 		}
 		return missingPermission(err)
+
 	case iamfile.Role:
 		r, err := newAdmin(f).GetRole(ctx, &iamv1.GetRoleRequest{RoleId: n.ID})
 		n.Current["permissions"] = r.GetRole().GetPermissions()
 		return missingPermission(err)
+
 	case iamfile.Federation:
 		r, err := newAdmin(f).GetIdentityProvider(ctx, &iamv1.GetIdentityProviderRequest{FederationId: n.ID})
 		p := r.GetIdentityProvider()

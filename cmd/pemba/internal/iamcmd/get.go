@@ -55,6 +55,7 @@ func fetchResource(ctx context.Context, s *cli.Servers, resource *iamv1.Resource
 	if kind == "key" {
 		kind = cmp.Or(iam.KeyKindOf(id), iam.KeyKind)
 	}
+
 	switch kind {
 	case iam.OrganizationKind:
 		return newOrganizations(s).Get(ctx, &ompb.GetOrganizationRequest{OrganizationId: id})
@@ -85,6 +86,7 @@ func fetchResource(ctx context.Context, s *cli.Servers, resource *iamv1.Resource
 		r, err := newAdmin(s).GetRole(ctx, &iamv1.GetRoleRequest{RoleId: id})
 		return r.GetRole(), err
 	}
+
 	r, err := newAdmin(s).GetResource(ctx, &iamv1.GetResourceRequest{Resource: resource})
 	return r.GetResource(), err
 }

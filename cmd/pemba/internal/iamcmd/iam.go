@@ -43,6 +43,7 @@ and custom roles also have names, which you can use instead of their IDs:
 
 If you have roles in only one organization, you can leave out the first parts of a path,
 as in folder/production. Where a command expects one kind, you can leave out the kind.`
+
 	cli.AddGroup(cmd, "Set up and sign in:",
 		newMasterKeyCommand(env.IO), newInitCommand(env), newLoginCommand(env), newLogoutCommand(env), newWhoamiCommand(env), newTokenCommand(env))
 	cli.AddGroup(cmd, "Grant access:",
@@ -58,6 +59,7 @@ as in folder/production. Where a command expects one kind, you can leave out the
 	cli.AddGroup(cmd, "Your services:",
 		newResourceCommand(env), newCatalogCommand(env))
 	cli.AddGroup(cmd, "For operators:", newAdminCommand(env))
+
 	addShortExamples(cmd)
 	return cmd
 }

@@ -155,16 +155,20 @@ func newKeyCreateCommand(env *cli.Env) *cobra.Command {
 		return fmt.Errorf("--type %q: expected authorized, api, static or ephemeral", o.typ)
 	})
 	o.cmd = cmd
+
 	f := cmd.Flags()
 	accountArg.addFlag(cmd, &o.account, "service-account", "the service %s (default: the caller)")
 	f.StringVar(&o.typ, "type", authorizedKey, "`TYPE` of the key: authorized, api, static or ephemeral")
 	addDescriptionFlag(cmd, &o.description)
+
 	f.StringVar(&o.out, "out", "", "new `FILE` for the key")
 	f.Var(&o.bits, "bits", "key size: 2048 or 4096")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: authorizedKey}, "out", "bits")
+
 	f.StringSliceVar(&o.scopes, "scopes", nil, "`SCOPES` that limit what the key can be used for; \"pemba iam catalog scopes\" lists them")
 	o.addExpiry(cmd)
 	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: apiKey}, "scopes", "expires-at")
+
 	f.StringVar(&o.session, "session", "pemba", "`NAME` of the session, which services can log")
 	f.DurationVar(&o.lifetime, "duration", 0, "expire the key after this `DURATION`, at least 15m (default: as long as the IAM token)")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: ephemeralKey}, "session", "duration")

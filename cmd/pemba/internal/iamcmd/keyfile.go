@@ -35,6 +35,7 @@ func newKeyFile(name string, bits int) (*keyFile, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	private, public, err := credential.GenerateKey(bits)
 	f := &keyFile{name: name, key: &credential.KeyFile{KeyAlgorithm: fmt.Sprint("RSA_", bits), PublicKey: public, PrivateKey: private}}
 	if err == nil {

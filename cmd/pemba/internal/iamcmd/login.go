@@ -151,10 +151,12 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 	if err != nil {
 		return err
 	}
+
 	l := &login{file: file, Servers: s.Addrs, RefreshToken: reply.RefreshToken}
 	if err := l.write(); err != nil {
 		return err
 	}
+
 	if _, err := fmt.Fprintln(env.Err, "You are signed in."); err != nil {
 		return err
 	}
@@ -182,6 +184,7 @@ func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config
 		return nil, fmt.Errorf("%w; use another --callback-port, or --device", err)
 	}
 	config.RedirectURL = "http://" + listener.Addr().String() + "/callback"
+
 	verifier := oauth2.GenerateVerifier()
 	state := rand.Text()
 	responses := make(chan url.Values, 1)
@@ -199,6 +202,7 @@ func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config
 		}
 		fmt.Fprintln(w, "Close this page and return to the terminal.")
 	})
+
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: issuerTimeout}
 	go func() { _ = server.Serve(listener) }()
 	defer func() {
@@ -207,10 +211,12 @@ func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config
 		// Shutdown, unlike Close, lets the browser receive the final page.
 		_ = server.Shutdown(shutdownCtx)
 	}()
+
 	// The server rejects an ID token that was already used for a login, so send a nonce to make the token
 	// unique.
 	nonce := oauth2.SetAuthURLParam("nonce", rand.Text())
 	fmt.Fprintf(stdio.Err, "Open this page to sign in:\n%s\n", config.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier), nonce))
+
 	select {
 	case response := <-responses:
 		if code := response.Get("code"); code != "" {

@@ -150,6 +150,7 @@ func (f *providerFlags) request(stdio *cli.IO, p *iamv1.IdentityProvider) (*iamv
 		// the new issuer.
 		p = &iamv1.IdentityProvider{Issuer: f.issuer, MaxLoginAge: p.GetMaxLoginAge()}
 	}
+
 	f.cmd.Flags().Visit(func(flag *pflag.Flag) {
 		switch flag.Name {
 		case "client-id":
@@ -166,6 +167,7 @@ func (f *providerFlags) request(stdio *cli.IO, p *iamv1.IdentityProvider) (*iamv
 			p.MaxLoginAge = loginAge(f.maxAge)
 		}
 	})
+
 	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: p}
 	if f.noSecret {
 		// An empty secret removes the stored secret, whereas nil keeps it.
@@ -174,6 +176,7 @@ func (f *providerFlags) request(stdio *cli.IO, p *iamv1.IdentityProvider) (*iamv
 	if f.secretFile == "" {
 		return r, nil
 	}
+
 	data, err := stdio.ReadFile(f.secretFile)
 	if err != nil {
 		return nil, fmt.Errorf("--console-client-secret-file: %w", err)

@@ -59,10 +59,12 @@ have permission to use it, and it cannot be deleted while the resource uses it.
 		if err != nil {
 			return err
 		}
+
 		reply, err := callMutation(ctx, s, "registering the resource", newAdmin, iamv1.AdminServiceClient.RegisterResource,
 			&iamv1.RegisterResourceRequest{Resource: resource, Parent: parentResource, ServiceAccountId: account, NodeServiceAccountId: nodeAccount})
 		return printChange(env.IO, reply, err)
 	})
+
 	parentArg.addFlag(cmd, &parent, "parent", "its %s, for example folder/acme/shop/production")
 	accountArg.addFlag(cmd, &account, "service-account", "the service %s that it runs as")
 	accountArg.addFlag(cmd, &nodeAccount, "node-service-account", "the service %s that the nodes of a cluster run as")
@@ -90,6 +92,7 @@ manage access in both folders, and none of them may run as a service account.`,
 		if parent != "" {
 			return moveResource(ctx, env.IO, s, resource, parent)
 		}
+
 		r.Resource = resource
 		for flag, field := range map[string]string{"service-account": iam.FieldAccount, "node-service-account": iam.FieldNodeAccount} {
 			if cmd.Flags().Changed(flag) {
@@ -99,9 +102,11 @@ manage access in both folders, and none of them may run as a service account.`,
 		if len(r.UpdateMask.Paths) == 0 {
 			return cli.UsageError(cmd, "nothing to change; use --service-account, --node-service-account or --parent")
 		}
+
 		reply, err := callMutation(ctx, s, "updating the resource", newAdmin, iamv1.AdminServiceClient.UpdateResource, r)
 		return printChange(env.IO, reply, err)
 	})
+
 	accountArg.addFlag(cmd, &r.ServiceAccountId, "service-account", "the service %s that it runs as")
 	accountArg.addFlag(cmd, &r.NodeServiceAccountId, "node-service-account", "the service %s that the nodes of a cluster run as")
 	cli.AllowEmpty(cmd, "none", "service-account", "node-service-account")

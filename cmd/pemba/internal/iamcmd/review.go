@@ -30,13 +30,16 @@ The exit code is 0 if it finds nothing, 1 if it finds something, and 2 if the re
 incomplete.`,
 		Example: "  pemba iam review acme --max-key-age 4320h",
 	}
+
 	cmd.Flags().DurationVar(&maxAge, "max-key-age", iam.DefaultMaxKeyAge, "list keys that were created more than this `DURATION` ago")
 	cmd.Flags().DurationVar(&maxIdle, "max-key-idle", iam.DefaultMaxKeyIdle, "list keys that have not been used for this `DURATION`")
+
 	takes := arguments{organizationArg.optional().repeated()}
 	return authenticatedCommand(env, takes, cmd, func(ctx context.Context, s *cli.Servers, organizations []string) error {
 		if maxAge <= 0 || maxIdle <= 0 {
 			return cli.UsageError(cmd, "--max-key-age and --max-key-idle must be greater than 0")
 		}
+
 		request := &iamv1.ListFindingsRequest{MaxKeyAge: durationpb.New(maxAge), MaxKeyIdleDuration: durationpb.New(maxIdle)}
 		findings, incomplete := readFindings(ctx, s, organizations, request)
 		err := printRows(env.IO, "FINDING WHERE DETAILS", func(string) ([]*iamv1.Finding, string, error) { return findings, "", nil }, findingCells)
@@ -70,6 +73,7 @@ func readFindings(ctx context.Context, s *cli.Servers, organizations []string, r
 	if len(organizations) == 0 {
 		return nil, errors.New("you have no role in any organization; ask for the role auditor on one")
 	}
+
 	var all []*iamv1.Finding
 	var failures []error
 	for _, id := range organizations {

@@ -56,6 +56,7 @@ not recognize.`,
 		if err != nil || env.JSON || len(reply.GetCredentials()) == 0 {
 			return printChange(env.IO, reply, err)
 		}
+
 		text := "These credentials and resources can use the scopes. Delete those that you do not know:\n"
 		for _, r := range reply.GetCredentials() {
 			text += "  " + resourceText(r) + "\n"
@@ -65,6 +66,7 @@ not recognize.`,
 		}
 		return cli.PrintText(env.Out, text)
 	})
+
 	cmd.Flags().StringSliceVar(&request.Scopes, "scopes", nil, "`SCOPES` of the account: any of check,read,write,schema,watch,tenant,audit; or none")
 	cmd.Flags().StringSliceVar(&request.Tenants, "tenants", nil, "`TENANTS` in which the scopes apply, by name (default: only _iam, for the check scope)")
 	return requireFlags(cmd, "scopes")

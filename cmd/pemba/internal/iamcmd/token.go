@@ -26,6 +26,7 @@ the permission iam.serviceAccounts.createToken on that account.`,
   pemba iam token --service-account ci`,
 		Args: cli.ExactArgs(0),
 	}
+
 	id := addIdentityFlags(env, cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
 		created, err := authenticate(ctx, env, s, id)
@@ -38,6 +39,7 @@ the permission iam.serviceAccounts.createToken on that account.`,
 		}
 		return explainMissingIAM(printToken(env.IO, created, err))
 	})
+
 	accountArg.addFlag(cmd, &account, "service-account", "the service %s that gets the token")
 	cmd.AddCommand(newTokenRevokeCommand(env))
 	return cmd

@@ -65,6 +65,7 @@ you can grant roles to them. LOGIN is the user's name in the identity provider's
 		if organization == "" || len(args) > 1 {
 			return cli.UsageError(cmd, "name one user with --organization, or any number with --federation")
 		}
+
 		r, err := callMutation(ctx, s, "adding the user", newAdmin, iamv1.AdminServiceClient.AddUser,
 			&iamv1.AddUserRequest{OrganizationId: organization, Login: args[0], Email: email})
 		if err != nil {
@@ -72,6 +73,7 @@ you can grant roles to them. LOGIN is the user's name in the identity provider's
 		}
 		return printCreatedID(env.IO, r.GetUser(), r.GetUser().GetId())
 	})
+
 	organizationArg.addFlag(cmd, &organization, "organization", "the %s of a user account")
 	cmd.Flags().StringVar(&email, "email", "", "email `ADDRESS` of the user")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "organization"}, "email")

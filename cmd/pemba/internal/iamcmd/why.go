@@ -72,6 +72,7 @@ works within the history retention period.`,
 			return cli.RejectFlags(cmd, "with --log-line", "token")
 		},
 	}
+
 	whyArguments.declare(cmd)
 	serverKeyCommand(env, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		if err := o.identity.resolver(ctx, env).commandLine(cmd, whyArguments, args); err != nil {
@@ -82,6 +83,7 @@ works within the history retention period.`,
 		}
 		return o.run(ctx, env, s, args)
 	})
+
 	o.identity.add(cmd)
 	cmd.Flags().StringVar(&o.line, "log-line", "", "explain the decision in this `LINE` of a decision log; \"-\" reads it from standard input")
 	addTokenFlag(cmd, &o.token)
@@ -219,12 +221,14 @@ which the subject has the permission.`,
   pemba iam what folder/acme/shop/production --effective --prefix compute.instances.
   pemba iam what organization/acme userAccount:ann@example.com --kind compute.instance --permission compute.instances.start`,
 	}
+
 	cmd.Flags().BoolVar(&permissions, "effective", false, "print your permissions on the resource and everything below it, instead of roles")
 	cmd.Flags().StringVar(&prefix, "prefix", "", "only those that begin with this `TEXT`")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "effective"}, "prefix")
 	cmd.Flags().StringVar(&kind, "kind", "", "print the resources of this `KIND` on which the subject has --permission")
 	permissionArg.addFlag(cmd, &permission, "permission", "the %s or role")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "kind"}, "permission")
+
 	takes := arguments{resourceArg.optional(), subjectArg.optional()}
 	return authenticatedCommand(env, takes, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		listsResources := cmd.Flags().Changed("kind") || cmd.Flags().Changed("permission")
@@ -234,12 +238,14 @@ which the subject has the permission.`,
 		if permissions && len(args) != 1 {
 			return cli.UsageError(cmd, "--effective prints your own permissions, so it needs RESOURCE and takes no SUBJECT")
 		}
+
 		if len(args) == 0 {
 			return printRows(env.IO, namedGrantColumns, func(token string) ([]*iamv1.NamedGrant, string, error) {
 				r, err := newAdmin(s).ListCallerGrants(ctx, &iamv1.ListCallerGrantsRequest{PageSize: pageSize, PageToken: token})
 				return r.GetGrants(), r.GetNextPageToken(), err
 			}, namedGrantCells)
 		}
+
 		resource, err := parseResource(args[0])
 		if err != nil {
 			return err
@@ -247,6 +253,7 @@ which the subject has the permission.`,
 		if permissions {
 			return printPermissions(ctx, env, s, resource, prefix)
 		}
+
 		subject, err := optionalSubject(args[1:])
 		if err != nil {
 			return err
@@ -259,6 +266,7 @@ which the subject has the permission.`,
 				return r.GetResources(), r.GetNextPageToken(), err
 			}, func(r *iamv1.Resource) []string { return []string{resourceText(r)} })
 		}
+
 		return printRows(env.IO, "ROLE TO ON", func(token string) ([]*iamv1.Grant, string, error) {
 			r, err := newAdmin(s).ListSubjectGrants(ctx, &iamv1.ListSubjectGrantsRequest{Resource: resource, Subject: subject, PageSize: pageSize, PageToken: token})
 			return r.GetGrants(), r.GetNextPageToken(), err

@@ -22,6 +22,7 @@ func complete(q query) (any, error) {
 		start := len(strings.TrimRight(content[:q.offset], "abcdefghijklmnopqrstuvwxyz_"))
 		return &protocol.CompletionList{Items: q.keywordItems(start, probe.index().keywordsAt(start)...)}, nil
 	}
+
 	list := &protocol.CompletionList{}
 	isOffered := map[string]bool{}
 	for _, c := range q.workspace.scopes(probe) {
@@ -36,6 +37,7 @@ func complete(q query) (any, error) {
 			}
 		}
 	}
+
 	switch {
 	case m.role == caveatRole && probe.index().uses("expiration"):
 		list.Items = append(list.Items, q.keywordItems(m.start, "expiration")...)

@@ -132,6 +132,7 @@ func (s *server) reports() map[uri.URI]report {
 	for _, p := range s.workspace.schemas() {
 		all = append(all, s.workspace.check(p)...)
 	}
+
 	reports := map[uri.URI]report{}
 	for _, f := range s.workspace.files() {
 		if _, isOpen := f.version.Get(); isOpen && f.isSupported() {
@@ -145,6 +146,7 @@ func (s *server) reports() map[uri.URI]report {
 			all = append(all, r.findingsIn(f)...)
 		}
 	}
+
 	// Remove duplicates. They occur when several schemas import the same file.
 	isSeen := map[finding]bool{}
 	for _, f := range all {

@@ -18,13 +18,16 @@ func format(q query) (any, error) {
 		// format on save.
 		return nil, nil
 	}
+
 	if f.language == schemaLanguage && strings.HasPrefix(f.content[f.lines[0].end:], "\r\n") {
 		formatted = strings.NewReplacer("\r\n", "\r\n", "\n", "\r\n").Replace(formatted)
 	}
+	// Restore the byte order mark, if the file has one.
 	formatted = strings.TrimSuffix(f.content, content) + formatted
 	if formatted == f.content {
 		return []protocol.TextEdit{}, nil
 	}
+
 	// Leave unchanged leading and trailing lines out of the edit, so that the editor preserves any cursor or
 	// marks there.
 	before, after := strings.SplitAfter(f.content, "\n"), strings.SplitAfter(formatted, "\n")

@@ -100,6 +100,7 @@ func (s *server) loop() error {
 		defer close(frames)
 		readErr = s.conn.receive(s.ctx, frames)
 	}()
+
 	for s.conn.sendErr == nil {
 		select {
 		case <-s.ctx.Done():
@@ -113,6 +114,7 @@ func (s *server) loop() error {
 			if !ok {
 				return fmt.Errorf("read a message from the editor: %w", readErr)
 			}
+
 			isExit := s.handle(frame)
 			if isExit && s.phase != shutDown {
 				return ErrNoShutdown
@@ -121,6 +123,7 @@ func (s *server) loop() error {
 				return nil
 			}
 		}
+
 		// Handle all queued messages before updating the diagnostics, so that a burst of edits is checked
 		// only once.
 		if len(frames) == 0 {

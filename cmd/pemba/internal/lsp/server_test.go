@@ -129,6 +129,7 @@ func TestServe_SimulatedTypingOfEveryShippedSchema(t *testing.T) {
 		maxKeys = 50
 	}
 	t.Logf("PEMBA_SEED=%d", seed)
+
 	for path, source := range shippedSchemas(t) {
 		t.Run(path, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, uint64(len(source))))
@@ -137,6 +138,7 @@ func TestServe_SimulatedTypingOfEveryShippedSchema(t *testing.T) {
 			if filepath.Ext(name) == ".yaml" {
 				content, tail, from = inYAML(content), "\nnever: []\n", len("schema: |-\n")
 			}
+
 			keys := strings.Split(content, "")
 			if random.IntN(2) == 0 {
 				for i := range keys {
@@ -148,6 +150,7 @@ func TestServe_SimulatedTypingOfEveryShippedSchema(t *testing.T) {
 				from += random.IntN(to - from - maxKeys)
 				to = from + maxKeys
 			}
+
 			e := newEditor(t)
 			e.open(name, strings.Join(keys[:from], "")+tail)
 			for _, key := range append(slices.Clone(keys[from:to]), strings.Join(keys[to:], "")) {
@@ -157,6 +160,7 @@ func TestServe_SimulatedTypingOfEveryShippedSchema(t *testing.T) {
 				for _, d := range e.shown[e.uri(name)].Diagnostics {
 					e.textAt(name, d.Range)
 				}
+
 				switch random.IntN(4) {
 				case 0:
 					e.probe("completion", name, cursor+len(key))
@@ -164,6 +168,7 @@ func TestServe_SimulatedTypingOfEveryShippedSchema(t *testing.T) {
 					e.probe(queries[random.IntN(len(queries))], name, random.IntN(len(e.texts[name])+1))
 				}
 			}
+
 			// This replaces the result of the run that has seen the file without a schema.
 			e.tell("didSave", name)
 			_, warnings, _ := validationfile.NewSchema(name, source, 1).Check()

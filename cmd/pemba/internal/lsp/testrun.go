@@ -76,10 +76,12 @@ func (s slots) Acquire(ctx context.Context) error { return ctx.Err() }
 func (r *testRun) validate(ctx context.Context, options validationfile.Options, turn slots) error {
 	turn <- struct{}{}
 	defer func() { <-turn }()
+
 	root := r.project.root
 	if root.parts().yamlError != nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
+
 	isInline := root.parts().source != nil
 	f, err := options.Parse(root.name, []byte(root.content))
 	if invalid, ok := errors.AsType[*validationfile.Error](err); ok {
@@ -93,6 +95,7 @@ func (r *testRun) validate(ctx context.Context, options validationfile.Options, 
 	if err != nil {
 		return err
 	}
+
 	result, err := f.ValidateScheduled(ctx, turn)
 	switch {
 	case err != nil:

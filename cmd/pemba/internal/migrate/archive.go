@@ -37,12 +37,14 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 	if err != nil {
 		return Result{}, err
 	}
+
 	schemaText, _, _ := view.Record(store.SchemaRecord)
 	stored, err := authz.ConstraintsAt(view)
 	if err != nil {
 		return Result{}, err
 	}
 	constraints := &pb.Constraints{SingleRelations: stored.Single, AcyclicRelations: stored.Acyclic, Invariants: stored.Never}
+
 	r := restore{
 		client:  c,
 		counter: counter,
@@ -58,6 +60,7 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 	} else {
 		r.request.Constraints = constraints
 	}
+
 	syncs, err := authz.SyncsAt(view, time.Now().UnixNano())
 	if err != nil {
 		return Result{}, err
@@ -75,6 +78,7 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 		}
 		r.request.Syncs = append(r.request.Syncs, restored)
 	}
+
 	if err := r.begin(ctx); err != nil {
 		return Result{}, err
 	}

@@ -29,6 +29,7 @@ func diff(older, newer iter.Seq2[tuple.Tuple, error]) ([]Difference, error) {
 		}
 		unmatched[hash(t)]++
 	}
+
 	var differences []Difference
 	indexes := map[tuple.Key]int{}
 	for t, err := range older {
@@ -48,6 +49,7 @@ func diff(older, newer iter.Seq2[tuple.Tuple, error]) ([]Difference, error) {
 	if len(unmatched) == 0 {
 		return differences, nil
 	}
+
 	// The remaining hashes belong to added or changed tuples. Read the newer set again to find them.
 	for t, err := range newer {
 		if err != nil {

@@ -34,6 +34,7 @@ func (m *tenantMigration) applyChanges(ctx context.Context) error {
 		for range changes {
 		}
 	}()
+
 	for c := range changes {
 		// Combine queued transactions into one write, to keep up with a source that has many concurrent
 		// writers.
@@ -64,6 +65,7 @@ func (m *tenantMigration) apply(ctx context.Context, c change) error {
 			m.result.Changes += uint64(len(c.updates))
 			return nil
 		}
+
 		if !client.IsTemporary(err) || !wait.Sleep(ctx, reconnectDelay) {
 			return err
 		}

@@ -46,12 +46,14 @@ func (g *migration) follow(ctx context.Context) (isReady bool) {
 		isReported: map[*tenantMigration]bool{},
 	}
 	defer f.wait()
+
 	refresh := time.NewTimer(refreshInterval)
 	defer refresh.Stop()
 	for f.adjust(ctx); ctx.Err() == nil; {
 		if len(f.running) == 0 && !f.awaitsNewStores() {
 			return false
 		}
+
 		g.counters.pending.Store(int64(len(f.copying)))
 		g.counters.isFollowing.Store(len(f.copying) == 0)
 		if !isReady && len(f.copying) == 0 {
@@ -59,6 +61,7 @@ func (g *migration) follow(ctx context.Context) (isReady bool) {
 			f.reportStopped()
 			g.config.Reporter.Following(f.estimate())
 		}
+
 		select {
 		case m := <-f.copied:
 			delete(f.copying, m)

@@ -98,6 +98,7 @@ func (g *migration) discover(ctx context.Context) error {
 	if err := g.refresh(ctx); err != nil || !g.server.allStores {
 		return err
 	}
+
 	// A source ID depends on the server's address, which may have changed since an earlier run. Recover the
 	// old IDs from the tenants that were copied from this server's current stores.
 	isOurs, others := map[string]bool{g.server.id: true}, map[string]string{}
@@ -108,6 +109,7 @@ func (g *migration) discover(ctx context.Context) error {
 		if tenant.OpenFGAStoreName == "" {
 			continue
 		}
+
 		reply, err := migrationService(g.client).GetMigration(ctx, &internalpb.GetMigrationRequest{Tenant: tenant.Name})
 		switch {
 		case err != nil && client.ReasonOf(err) != client.ReasonTenantNotFound:
@@ -118,6 +120,7 @@ func (g *migration) discover(ctx context.Context) error {
 			isOurs[reply.GetSource()] = true
 		}
 	}
+
 	maps.DeleteFunc(others, func(_, source string) bool { return !isOurs[source] })
 	if len(others) == 0 {
 		return nil
@@ -144,6 +147,7 @@ func (g *migration) refresh(ctx context.Context) error {
 			m.source = s
 		}
 	}
+
 	moves := g.sortedTenants()
 	states, errs := make([]tenantState, len(moves)), make([]error, len(moves))
 	g.inParallel(len(moves), func(i int) { states[i], errs[i] = moves[i].inspect(ctx) })
@@ -154,6 +158,7 @@ func (g *migration) refresh(ctx context.Context) error {
 		}
 		verifiedThrough = max(verifiedThrough, state.claim.verifiedThrough())
 	}
+
 	for i, m := range moves {
 		m.isDeleted = sources[m.tenant] == nil
 		isMissing := errs[i] == nil && !states[i].exists
@@ -168,6 +173,7 @@ func (g *migration) refresh(ctx context.Context) error {
 			g.isCutOver.Store(true)
 		}
 	}
+
 	for _, m := range moves {
 		m.conflict = cmp.Or(m.conflict, m.requireNoCutover())
 	}
@@ -180,6 +186,7 @@ func (g *migration) compare(ctx context.Context) error {
 	moves := slices.DeleteFunc(g.sortedTenants(), func(m *tenantMigration) bool { return m.isDeleted || m.conflict != nil })
 	// The largest stores take longest, so they start first.
 	slices.SortStableFunc(moves, func(a, b *tenantMigration) int { return cmp.Compare(b.estimate, a.estimate) })
+
 	step := func(do func(*tenantMigration) error) {
 		g.counters.pending.Store(int64(len(moves)))
 		g.inParallel(len(moves), func(i int) {
@@ -189,11 +196,13 @@ func (g *migration) compare(ctx context.Context) error {
 			g.counters.pending.Add(-1)
 		})
 	}
+
 	isCompared := map[*tenantMigration]bool{}
 	for _, m := range moves {
 		m.result.Err = nil
 		isCompared[m] = true
 	}
+
 	step(func(m *tenantMigration) error { return m.source.mark(ctx) })
 	marked := time.Now()
 	step(func(m *tenantMigration) error { return m.reconcile(ctx) })
@@ -202,6 +211,7 @@ func (g *migration) compare(ctx context.Context) error {
 	if err := g.refresh(ctx); err != nil || ctx.Err() != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
+
 	var newest string
 	isComplete := true
 	for _, m := range g.sortedTenants() {
@@ -217,6 +227,7 @@ func (g *migration) compare(ctx context.Context) error {
 			newest = m.tenant
 		}
 	}
+
 	if newest != "" && g.server.allStores {
 		g.recordVerified(ctx, moves, newest)
 	}

@@ -30,6 +30,7 @@ func FromOpenFGA(ctx context.Context, c *client.Client, server OpenFGA, id strin
 	if id != "" && !authz.ValidULID(id) {
 		return nil, fmt.Errorf("--store-id %q: expected the ID of a store, such as 01ARZ3NDEKTSV4RRFFQ69G5FAV", id)
 	}
+
 	g := newMigration(c, config)
 	from := &openFGAClient{url: strings.TrimSuffix(server.URL, "/"), http: server.HTTP, timeout: config.Timeout, counters: &g.counters}
 	g.server = sourceServer{id: sourceID(openFGAPrefix, from.url), allStores: id == ""}
@@ -48,6 +49,7 @@ func FromOpenFGA(ctx context.Context, c *client.Client, server OpenFGA, id strin
 	if id != "" {
 		g.add(id)
 	}
+
 	results, err := g.run(ctx)
 	switch {
 	case err != nil:
@@ -76,6 +78,7 @@ func findStores(ctx context.Context, c *openFGAClient, allStores bool, known []s
 			found[st.GetId()] = st
 		}
 	}
+
 	// A paginated listing can skip a store while other stores are being deleted. Request each missing store
 	// directly to confirm that it is gone.
 	for _, id := range known {

@@ -160,6 +160,7 @@ func (l *changeLog) recheck(ctx context.Context, visit func([]*fga.TupleChange) 
 			l.settle(c, 1, false)
 		}
 	}
+
 	for len(l.doubtful) > 0 {
 		states := make([]*fga.TupleChange, min(len(l.doubtful), concurrentReads))
 		errs := make([]error, len(states))
@@ -171,6 +172,7 @@ func (l *changeLog) recheck(ctx context.Context, visit func([]*fga.TupleChange) 
 		if err := cmp.Or(errs...); err != nil {
 			return err
 		}
+
 		if err := visit(states); err != nil {
 			return err
 		}

@@ -177,11 +177,13 @@ func TestWatch_CopiesTransactionsThatCommitOutOfOrder(t *testing.T) {
 						return nil
 					})
 				})
+
 				wait := func(d time.Duration) { <-time.After(d) }
 				test.run(store, wait)
 				wait(settleTime + time.Second)
 				cancel()
 				watch.Wait()
+
 				if diff := cmp.Diff(store.viewers, copied); diff != "" {
 					t.Errorf("the copy differs (-source +copy):\n%s", diff)
 				}

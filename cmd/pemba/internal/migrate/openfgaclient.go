@@ -108,11 +108,13 @@ func (c *openFGAClient) callOnce(ctx context.Context, path string, request, resp
 			return err
 		}
 	}
+
 	r, err := http.NewRequestWithContext(ctx, method, c.url+path, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
 	r.Header.Set("Content-Type", "application/json")
+
 	reply, err := c.http.Do(r)
 	if err != nil {
 		return sourceUnavailableError{fmt.Errorf("%w; check the URL of the HTTP API, --source-tls-ca and --source-tls-client-cert", errors.Unwrap(err))}
@@ -122,12 +124,14 @@ func (c *openFGAClient) callOnce(ctx context.Context, path string, request, resp
 	if err != nil {
 		return sourceUnavailableError{err}
 	}
+
 	if reply.StatusCode == http.StatusOK {
 		if date, err := http.ParseTime(reply.Header.Get("Date")); err == nil {
 			c.clockOffset.Store(int64(time.Until(date)))
 		}
 		return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(body, response)
 	}
+
 	var failure struct{ Code, Message string }
 	// Ignore a decoding error. A proxy's error page is not JSON, so only its HTTP status is reported.
 	_ = json.Unmarshal(body, &failure)

@@ -181,6 +181,7 @@ func (s *openFGASource) watch(ctx context.Context, visit func(change) error) err
 		}
 		return visit(change{updates: updates})
 	}
+
 	var isDisconnected, wasBehind bool
 	for {
 		isAtEnd := false
@@ -191,6 +192,7 @@ func (s *openFGASource) watch(ctx context.Context, visit func(change) error) err
 		if err == nil {
 			err = s.log.recheck(ctx, visitPage)
 		}
+
 		now, _ := s.client.now()
 		isBehind := err == nil && !isAtEnd && now.Sub(s.log.newest) > maxLag
 		switch {
@@ -202,6 +204,7 @@ func (s *openFGASource) watch(ctx context.Context, visit func(change) error) err
 			s.reporter.Warning(fmt.Sprintf("tenant %s is more than a minute behind the source; the final comparison will catch up", s.store.GetId()))
 		}
 		isDisconnected, wasBehind = err != nil, isBehind
+
 		if (isDisconnected || isAtEnd) && !wait.Sleep(ctx, pollInterval+time.Duration(s.client.storeCount.Load())*pollDelayPerStore) {
 			return ctx.Err()
 		}

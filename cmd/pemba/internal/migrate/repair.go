@@ -27,6 +27,7 @@ func (m *tenantMigration) repair(ctx context.Context, state *snapshot, c compari
 			updates = append(updates, bulk.Update{Op: bulk.OpTouch, Tuple: *wanted})
 		}
 	}
+
 	reporter := m.migration.config.Reporter
 	if writesSchema {
 		if len(c.differences) > 0 {
@@ -39,6 +40,7 @@ func (m *tenantMigration) repair(ctx context.Context, state *snapshot, c compari
 			return err
 		}
 	}
+
 	if err := m.writeUpdates(ctx, updates); err != nil {
 		return err
 	}
@@ -64,6 +66,7 @@ func (m *tenantMigration) writeUpdates(ctx context.Context, updates []bulk.Updat
 	if hazards := plan.Hazards(); len(hazards) > 0 {
 		g.config.Reporter.Unsafe(hazards)
 	}
+
 	for batch, err := range plan.Batches(ctx) {
 		if err != nil {
 			return err
@@ -76,6 +79,7 @@ func (m *tenantMigration) writeUpdates(ctx context.Context, updates []bulk.Updat
 				request.Writes = append(request.Writes, tuplepb.Tuple(u.Tuple))
 			}
 		}
+
 		if err := m.write(ctx, request); err != nil {
 			return err
 		}

@@ -79,12 +79,14 @@ func spool(ctx context.Context, tuples iter.Seq2[tuple.Tuple, error]) (*snapshot
 		defer close(done)
 		w.CloseWithError(s.encode(w, tuples))
 	}()
+
 	data, release, err := system.Spool(ctx, r)
 	r.Close()
 	<-done
 	if err != nil {
 		return nil, err
 	}
+
 	s.close, s.readTime = release, time.Since(start)
 	s.tuples = func(yield func(tuple.Tuple, error) bool) {
 		decoder := gob.NewDecoder(io.NewSectionReader(data, 0, data.Size()))

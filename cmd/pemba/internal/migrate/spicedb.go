@@ -135,6 +135,7 @@ func (s *spiceDBSource) hasChanged(ctx context.Context, copied iter.Seq2[tuple.T
 	case current.GetReadAt().GetToken() == s.marked.GetReadAt().GetToken():
 		return false, nil
 	}
+
 	watchCtx, stopWatch := context.WithCancel(ctx)
 	watched, start := make(chan error), time.Now()
 	deleted := map[tuple.Key]bool{}
@@ -149,15 +150,18 @@ func (s *spiceDBSource) hasChanged(ctx context.Context, copied iter.Seq2[tuple.T
 			return nil
 		})
 	}()
+
 	differences, err := diff(s.export(ctx, current.GetReadAt()), copied)
 	wait.Sleep(ctx, quietPeriod-time.Since(start))
 	stopWatch()
 	watchErr := <-watched
+
 	hasChanged := errors.Is(watchErr, errTuplesChanged) || errors.Is(watchErr, errSchemaChanged) ||
 		slices.ContainsFunc(differences, func(d Difference) bool { return isUnexpired(d.Old) || isUnexpired(d.New) })
 	if err != nil || hasChanged || len(deleted) == 0 {
 		return hasChanged, err
 	}
+
 	// A deletion event need not be a real change, because SpiceDB also sends one when it cleans up an expired
 	// tuple. Count a deletion only if the tuple is unexpired in the copy.
 	for t, err := range copied {
@@ -212,6 +216,7 @@ func (s *spiceDBSource) watch(ctx context.Context, visit func(change) error) err
 	isDisconnected := false
 	const schemaUpdates = v1.WatchKind_WATCH_KIND_INCLUDE_SCHEMA_UPDATES
 	kinds := []v1.WatchKind{v1.WatchKind_WATCH_KIND_INCLUDE_RELATIONSHIP_UPDATES, v1.WatchKind_WATCH_KIND_INCLUDE_CHECKPOINTS, schemaUpdates}
+
 	stream := &failover.Stream[v1.WatchResponse]{IdleTimeout: watchIdleTimeout}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[v1.WatchResponse], error) {
 		request := &v1.WatchRequest{OptionalStartCursor: &v1.ZedToken{Token: position}, OptionalUpdateKinds: kinds}
@@ -225,6 +230,7 @@ func (s *spiceDBSource) watch(ctx context.Context, visit func(change) error) err
 		isDisconnected = false
 		return nil
 	}
+
 	for {
 		_, err := stream.Run(ctx, s.newCall(failover.Policy{FailFast: true}))
 		// SpiceDB on MySQL cannot watch schema changes, so watch only tuples. The final comparison still
@@ -233,6 +239,7 @@ func (s *spiceDBSource) watch(ctx context.Context, visit func(change) error) err
 			kinds = slices.DeleteFunc(kinds, func(kind v1.WatchKind) bool { return kind == schemaUpdates })
 			continue
 		}
+
 		switch failover.Status(err).Code() {
 		case codes.DeadlineExceeded:
 			// A timeout is normal, because an idle source may send nothing. Just reconnect.
@@ -246,6 +253,7 @@ func (s *spiceDBSource) watch(ctx context.Context, visit func(change) error) err
 				return s.explain("watch", err)
 			}
 		}
+
 		if !wait.Sleep(ctx, reconnectDelay) {
 			return ctx.Err()
 		}
@@ -268,6 +276,7 @@ func (s *spiceDBSource) handleWatch(ctx context.Context, reply *v1.WatchResponse
 			return errSchemaChanged
 		}
 	}
+
 	var changes []bulk.Update
 	for _, u := range reply.GetUpdates() {
 		t, err := tupleOfRelationship(u.GetRelationship())
@@ -283,6 +292,7 @@ func (s *spiceDBSource) handleWatch(ctx context.Context, reply *v1.WatchResponse
 			return fmt.Errorf("the source has changed %s with the unknown operation %v", t.Key(), u.GetOperation())
 		}
 	}
+
 	if len(changes) == 0 {
 		return nil
 	}

@@ -105,6 +105,7 @@ func (m *tenantMigration) update(ctx context.Context, state *snapshot) error {
 	if err := cmp.Or(err, m.requireNoCutover()); err != nil {
 		return err
 	}
+
 	if tenant.claim == "" {
 		err = m.copy(ctx, state, tenant.exists)
 	} else {
@@ -113,6 +114,7 @@ func (m *tenantMigration) update(ctx context.Context, state *snapshot) error {
 	if err != nil {
 		return err
 	}
+
 	rejected, err := m.copyModels(state.models, m.modelWriter(ctx))
 	if err != nil {
 		return err
@@ -120,6 +122,7 @@ func (m *tenantMigration) update(ctx context.Context, state *snapshot) error {
 	for _, description := range append(rejected, state.unconvertible...) {
 		m.result.addDifference(description)
 	}
+
 	start := time.Now()
 	c, err := m.compare(ctx, state)
 	if err != nil {
@@ -129,6 +132,7 @@ func (m *tenantMigration) update(ctx context.Context, state *snapshot) error {
 	if !c.hasOtherSchema && len(c.differences) == 0 {
 		return nil
 	}
+
 	if err := m.repair(ctx, state, c); err != nil {
 		return err
 	}
@@ -156,6 +160,7 @@ func (m *tenantMigration) copy(ctx context.Context, state *snapshot, exists bool
 			MigrationRunId: string(m.claim),
 		},
 	}
+
 	if exists {
 		// Try to begin the restore before deleting anything. That detects an invalid schema, or a restore
 		// from other data that is already in progress.
@@ -166,6 +171,7 @@ func (m *tenantMigration) copy(ctx context.Context, state *snapshot, exists bool
 			return err
 		}
 	}
+
 	if err := r.begin(ctx); err != nil {
 		return err
 	}
@@ -178,6 +184,7 @@ func (m *tenantMigration) copy(ctx context.Context, state *snapshot, exists bool
 	if err := cmp.Or(err, m.requireNoCutover()); err != nil {
 		return err
 	}
+
 	if _, err := r.finish(ctx, tuples); err != nil {
 		return err
 	}

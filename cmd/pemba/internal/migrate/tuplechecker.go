@@ -77,6 +77,7 @@ func (c *tupleChecker) check(t tuple.Tuple) error {
 	if isCurrent && t.Caveat == "" {
 		return c.models[0].checkWildcard(t)
 	}
+
 	for i, m := range c.models {
 		var err error
 		switch {

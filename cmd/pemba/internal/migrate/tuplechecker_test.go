@@ -21,6 +21,7 @@ func TestTupleChecker_ReportsWhatTheSourceEvaluatesDifferently(t *testing.T) {
 	}
 	const with, passes = "user with c", "<nil>"
 	ints, doubles, wildcard := openFGA(with, "p int", "p > 0"), openFGA(with, "p double", "p > 0.0"), openFGA("user | user:* with c", "p int", "p > 0")
+
 	for _, c := range []struct {
 		models        []string
 		subject, want string
@@ -59,6 +60,7 @@ func TestTupleChecker_ReportsWhatTheSourceEvaluatesDifferently(t *testing.T) {
 			harness.NoError(t, schema.ValidateStored(harness.Must(schema.Parse(text))))
 			models = append(models, &internalpb.StoreModel{Id: fmt.Sprint(i), Schema: text})
 		}
+
 		err := newTupleChecker(models...).check(harness.Must(tuple.ParseTuple("doc:a#banned@user:" + c.subject)))
 		if !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%q, %.60s: got %v, want %q", c.models, c.subject, err, c.want)

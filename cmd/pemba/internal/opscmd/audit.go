@@ -50,6 +50,7 @@ contains all changes, and the calls that this node rejected.`,
   pemba audit --data-dir /var/lib/pemba --tenant _iam --since 2026-05-04T12:00:00Z`,
 		Args: cli.ExactArgs(0),
 	})
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if o.dir != "" {
 			if err := cli.RejectFlags(cmd, "with --data-dir", append(cli.ConnectionFlags, "follow")...); err != nil {
@@ -59,6 +60,7 @@ contains all changes, and the calls that this node rejected.`,
 		}
 		return env.WithServers(o.run)(cmd, args)
 	}
+
 	f := cmd.Flags()
 	f.Var(&o.since, "since", "only records at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
 	f.Var(&o.until, "until", "only records before this `TIME`")
@@ -92,6 +94,7 @@ func (o *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	if err != nil {
 		return err
 	}
+
 	o.out = cli.NewBuffer(o.env.Out)
 	stream := &client.Stream[pb.AuditServiceClient, pb.ReadAuditTrailRequest, pb.ReadAuditTrailResponse]{
 		Stub:   pb.NewAuditServiceClient,
@@ -118,6 +121,7 @@ func (o *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	if o.follow {
 		stream.Kind = client.Endless
 	}
+
 	if err := cli.Receive(ctx, s, stream); err != nil {
 		return cli.ResumeFrom("--cursor", o.cursor, err)
 	}
@@ -207,6 +211,7 @@ func recordText(record *audit.Record) cli.Text {
 	r := new(*record)
 	r.Caller = cli.Escape(r.Caller, "")
 	r.Message = cli.Escape(r.Message, "")
+
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s ", r.Time.Format("2006-01-02T15:04:05.000Z07:00"))
 	switch r.Kind {
@@ -228,6 +233,7 @@ func recordText(record *audit.Record) cli.Text {
 		}
 		return cli.Join(text, repeatedText(r), "\n")
 	}
+
 	b.WriteString(r.Caller)
 	if r.Address != "" {
 		b.WriteString(" from " + r.Address)
@@ -236,6 +242,7 @@ func recordText(record *audit.Record) cli.Text {
 		fmt.Fprintf(&b, ": %s, revision %d\n", r.Message, r.Revision)
 		return cli.Plain.Text(b.String())
 	}
+
 	fmt.Fprintf(&b, ": %s %s, revision %d\n", kindTexts[r.Kind], r.Tenant, r.Revision)
 	for _, check := range r.Checks {
 		b.WriteString("  authorized by " + cli.Escape(check, "") + "\n")
@@ -251,6 +258,7 @@ func recordText(record *audit.Record) cli.Text {
 	if r.TokenAfter != "" {
 		fmt.Fprintf(&b, "  tokens %s %s\n", r.TokenBefore, r.TokenAfter)
 	}
+
 	text := cli.Plain.Text(b.String())
 	for _, c := range r.Deleted {
 		text = append(text, cli.Join("  ", cli.Bad.Text("- "+c), "\n")...)
@@ -316,6 +324,7 @@ func recordFrom(p *pb.AuditRecord) audit.Record {
 		IsMetadataCut:      p.GetKind() == pb.AuditRecord_KIND_WRITE && !p.GetMetadataComplete(),
 		HasOmittedContexts: p.GetKind() == pb.AuditRecord_KIND_WRITE && !p.GetContextsComplete(),
 	}
+
 	for _, c := range p.GetChecks() {
 		check := &pb.Tuple{Object: c.GetObject(), Relation: c.GetPermission(), Subject: c.GetSubject()}
 		r.Checks = append(r.Checks, tuplepb.From(check).String())
@@ -326,6 +335,7 @@ func recordFrom(p *pb.AuditRecord) audit.Record {
 	for _, t := range p.GetWrittenTuples() {
 		r.Written = append(r.Written, tuplepb.From(t).String())
 	}
+
 	if c := p.GetKeysFile(); c != nil {
 		r.Node = c.GetNodeId()
 		r.Message = c.GetMessage()

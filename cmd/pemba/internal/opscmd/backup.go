@@ -47,6 +47,7 @@ S3 credentials come from $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY, from
   pemba backup list /var/backups`,
 		Args: cli.ExactArgs(0),
 	}, b.run)
+
 	f := cmd.Flags()
 	f.StringVar(&b.out, "out", "", "write to this file, directory or bucket, `FILE|DIR|s3://BUCKET/PREFIX`")
 	// This flag has no environment variable, because $PEMBA_TENANT would silently turn a full backup into a
@@ -54,6 +55,7 @@ S3 credentials come from $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY, from
 	f.StringVar(&env.Tenant, "tenant", "", "back up only the tenant with this `NAME` (default: the whole cluster)")
 	f.StringArrayVar(&b.encryptTo, "encrypt-to", nil, "encrypt the archive for this age `RECIPIENT`, age1...; repeatable")
 	cli.AddEndpoint(cmd, &b.options)
+
 	cmd.AddCommand(newBackupListCommand(env.IO), newBackupVerifyCommand(env.IO))
 	return cmd
 }
@@ -77,6 +79,7 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 	if err != nil {
 		return err
 	}
+
 	stream, pipeWriter := io.Pipe()
 	received := make(chan error, 1)
 	go func() {
@@ -85,6 +88,7 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 		_ = pipeWriter.CloseWithError(err)
 		received <- err
 	}()
+
 	copyArchive := func(w io.Writer, r *backup.Reader) error { return backup.Copy(w, r, recipients...) }
 	archive, err := saveArchive(ctx, stream, storage, name, copyArchive)
 	_ = stream.CloseWithError(err)
@@ -95,6 +99,7 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 	if err != nil {
 		return err
 	}
+
 	if b.env.JSON {
 		return cli.PrintJSON(b.env.Out, archive)
 	}
@@ -308,6 +313,7 @@ func verifyBackup(ctx context.Context, stdio *cli.IO, location string, o backup.
 		return err
 	}
 	m := &archive.Manifest
+
 	gc.Tune(gc.MemoryLimit())
 	switch err := restore.Check(ctx, archive); {
 	case errors.Is(err, backup.ErrEncrypted):
@@ -315,9 +321,11 @@ func verifyBackup(ctx context.Context, stdio *cli.IO, location string, o backup.
 	case err != nil:
 		return err
 	}
+
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, jsonManifest(m))
 	}
+
 	var table cli.Table
 	table.Add("cluster", m.Cluster)
 	table.Add("revision", m.Revision)

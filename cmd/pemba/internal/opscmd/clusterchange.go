@@ -32,6 +32,7 @@ Otherwise, a restore with --restore-from waits for that address forever.`,
 		return err
 	})
 	remove.Flags().BoolVar(&removeForce, "force", false, "remove the node even if too few reachable voters remain")
+
 	demote := env.ClusterCommand(&cobra.Command{
 		Use:   "demote ID",
 		Short: "Demote a voter to a nonvoter",
@@ -41,6 +42,7 @@ Otherwise, a restore with --restore-from waits for that address forever.`,
 		return err
 	})
 	demote.Flags().BoolVar(&demoteForce, "force", false, "demote the node even if too few reachable voters remain")
+
 	return []*cobra.Command{
 		remove,
 		env.ClusterCommand(&cobra.Command{

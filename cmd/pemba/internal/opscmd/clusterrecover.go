@@ -41,11 +41,13 @@ have a leader. In that case, restore the copy.`,
 			if _, err := os.Stat(filepath.Join(dir, "node.json")); err != nil {
 				return fmt.Errorf("recover %s: node.json: %w; --data-dir must be the data directory of a node", dir, system.RootCause(err))
 			}
+
 			log := stdio.NewLogger(slog.LevelWarn, false)
 			r, err := cluster.Recover(cluster.Config{DataDir: dir, NodeID: id, Logger: log})
 			if err != nil {
 				return fmt.Errorf("recover %s: %w", dir, err)
 			}
+
 			if stdio.JSON {
 				return cli.PrintJSON(stdio.Out, map[string]any{"node_id": r.NodeID, "revision": r.Revision, "incarnation": r.Incarnation, "removed_node_ids": r.Lost})
 			}
@@ -57,6 +59,7 @@ have a leader. In that case, restore the copy.`,
 			return err
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&dir, "data-dir", "./pemba-data", "data `DIRECTORY` of the node")
 	f.StringVar(&id, "node-id", "n1", "ID of the node")

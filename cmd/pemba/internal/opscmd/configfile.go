@@ -107,6 +107,7 @@ func parseConfig(file string, data []byte) ([]setting, error) {
 	if len(data) > maxConfigBytes {
 		return nil, fmt.Errorf("%s has %d bytes, the limit is %d", file, len(data), maxConfigBytes)
 	}
+
 	documents := yaml.NewDecoder(bytes.NewReader(data))
 	var root, second yaml.Node
 	err := documents.Decode(&root)
@@ -121,6 +122,7 @@ func parseConfig(file string, data []byte) ([]setting, error) {
 		}
 		return nil, fmt.Errorf("%s:%s: not YAML: %s", file, line, yamlLine.ReplaceAllString(err.Error(), ""))
 	}
+
 	if err := documents.Decode(&second); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s: there is more than one YAML document", file)
 	}
@@ -128,6 +130,7 @@ func parseConfig(file string, data []byte) ([]setting, error) {
 	if top.Kind != yaml.MappingNode {
 		return nil, fmt.Errorf("%s:%d: expected lines such as \"data-dir: /var/lib/pemba\"", file, top.Line)
 	}
+
 	var settings []setting
 	lines := map[string]int{}
 	// The content of a mapping alternates between keys and values.
@@ -149,6 +152,7 @@ func (s *setting) set(flags *pflag.FlagSet) error {
 	if f == nil || notInConfig[s.name] {
 		return s.unknownKeyError(flags)
 	}
+
 	_, isList := cli.ListOf(f)
 	switch {
 	case s.value.Kind == yaml.ScalarNode && s.value.Tag == "!!null":
@@ -164,6 +168,7 @@ func (s *setting) set(flags *pflag.FlagSet) error {
 		}
 		return fmt.Errorf("%s: %s: expected a single value", s.location, s.name)
 	}
+
 	var values []string
 	for _, item := range s.value.Content {
 		if item.Kind != yaml.ScalarNode || item.Tag == "!!null" {

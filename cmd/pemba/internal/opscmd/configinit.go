@@ -34,6 +34,7 @@ machine, from their directories. "pemba config update" renews certificates and a
 			if len(config.Nodes) == 0 || config.Dir == "" {
 				return cli.UsageError(cmd, "--hosts and --out are required")
 			}
+
 			d, err := clusterconfig.Create(config)
 			if err != nil {
 				return err
@@ -43,6 +44,7 @@ machine, from their directories. "pemba config update" renews certificates and a
 			return nil
 		},
 	}
+
 	cmd.Flags().StringSliceVar(&config.Nodes, "hosts", nil, "DNS names or IP addresses of the nodes, `HOST[:PORT],...`")
 	cmd.Flags().StringVar(&config.Dir, "out", "", "write the files into this `DIR`")
 	cmd.Flags().StringSliceVar(&config.Names, "extra-names", nil,
@@ -75,10 +77,12 @@ its directory.`,
 			if dir == "" || !hasOneAction {
 				return cli.UsageError(cmd, "--dir is required, and either --renew or --add")
 			}
+
 			d, err := clusterconfig.Open(dir, days)
 			if err != nil {
 				return err
 			}
+
 			if renew {
 				if err := d.Renew(); err != nil {
 					return err
@@ -86,6 +90,7 @@ its directory.`,
 				printRenewed(stdio.Out, d)
 				return nil
 			}
+
 			added, err := d.Add(add)
 			if err != nil {
 				return err
@@ -95,6 +100,7 @@ its directory.`,
 			return nil
 		},
 	}
+
 	cmd.Flags().StringVar(&dir, "dir", "", "`DIR` created by \"pemba config init\"")
 	cmd.Flags().BoolVar(&renew, "renew", false, "replace the certificates of all nodes")
 	cmd.Flags().StringSliceVar(&add, "add", nil, "DNS names or IP addresses of additional nodes, `HOST[:PORT],...`")

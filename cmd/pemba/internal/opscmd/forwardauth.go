@@ -55,6 +55,7 @@ The command and its routes file are beta, and may change in a minor release.`,
 		Annotations: map[string]string{cli.LongRunning: "true"},
 		Args:        cli.MaxArgs(2),
 	})
+
 	flags := cmd.Flags()
 	flags.StringVar(&f.routes, "routes", "", "YAML `FILE` with the routes (required)")
 	flags.StringVar(&f.listen, "listen", "127.0.0.1:50060", "serve subrequests over plain HTTP on `HOST:PORT`")
@@ -62,8 +63,10 @@ The command and its routes file are beta, and may change in a minor release.`,
 	flags.StringVar(&f.adminAddr, "admin-addr", "", "serve /metrics, /healthz and /readyz over plain HTTP on `HOST:PORT`")
 	flags.StringVar(&f.logFormat, "log-format", "text", "log `FORMAT`: text or json")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "print the route and the check for METHOD and URL without a server; exit with code 1 if the request is rejected")
+
 	timeout := flags.Lookup("timeout")
 	timeout.DefValue, timeout.Usage = defaultTimeout.String(), "respond with 503 if a decision takes longer [$PEMBA_TIMEOUT]"
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
 		case f.routes == "":
@@ -71,6 +74,7 @@ The command and its routes file are beta, and may change in a minor release.`,
 		case f.dryRun && len(args) != 2, !f.dryRun && len(args) != 0:
 			return cli.UsageError(cmd, "--dry-run, METHOD and URL must be used together")
 		}
+
 		data, err := os.ReadFile(f.routes)
 		if err != nil {
 			return fmt.Errorf("--routes: %w", err)
@@ -78,6 +82,7 @@ The command and its routes file are beta, and may change in a minor release.`,
 		if f.config, err = forwardauth.Parse(f.routes, data); err != nil {
 			return err
 		}
+
 		if f.dryRun {
 			unused := append([]string{"listen", "allow-plaintext", "admin-addr", "log-format", "tenant", "timeout"}, cli.ConnectionFlags...)
 			if err := cli.RejectFlags(cmd, "with --dry-run", unused...); err != nil {
@@ -85,6 +90,7 @@ The command and its routes file are beta, and may change in a minor release.`,
 			}
 			return f.printRoute(args[0], args[1])
 		}
+
 		// env.Timeout holds the default of the other commands, which is too long here.
 		if !timeout.Changed && os.Getenv(cli.EnvName("timeout")) == "" {
 			env.Timeout = defaultTimeout
@@ -102,20 +108,24 @@ func (f *forwardAuthCommand) serve(ctx context.Context, s *cli.Servers, _ []stri
 	case f.logFormat != "text" && f.logFormat != "json":
 		return fmt.Errorf("--log-format %q: expected text or json", f.logFormat)
 	}
+
 	// Unlike the client of short-lived commands, this one monitors the servers and merges concurrent checks.
 	c, err := client.Dial(client.Config{Addrs: s.Addrs, DialOptions: s.Options, Tenant: f.env.Tenant, Timeout: s.Timeout, Merge: client.MergeAlways})
 	if err != nil {
 		return err
 	}
 	defer c.Close()
+
 	reloads := make(chan os.Signal, 1)
 	signal.Notify(reloads, syscall.SIGHUP)
 	defer signal.Stop(reloads)
+
 	listener, err := net.Listen("tcp", f.listen)
 	if err != nil {
 		return fmt.Errorf("--listen: listen on %s: %w", f.listen, system.RootCause(err))
 	}
 	defer listener.Close()
+
 	var admin net.Listener
 	if f.adminAddr != "" {
 		if admin, err = net.Listen("tcp", f.adminAddr); err != nil {
@@ -123,6 +133,7 @@ func (f *forwardAuthCommand) serve(ctx context.Context, s *cli.Servers, _ []stri
 		}
 		log.Info("serving metrics and probes", "addr", admin.Addr().String())
 	}
+
 	log.Info("serving subrequests", "addr", listener.Addr().String())
 	return s.WrapError(forwardauth.New(f.config, c, s.Timeout, log, f.env.LogMetrics()).Serve(ctx, listener, admin, reloads))
 }
@@ -135,6 +146,7 @@ func (f *forwardAuthCommand) printRoute(method, url string) error {
 		host, uri, _ = strings.Cut(rest, "/")
 		uri = "/" + uri
 	}
+
 	var result map[string]string
 	var text string
 	var status error
@@ -155,12 +167,14 @@ func (f *forwardAuthCommand) printRoute(method, url string) error {
 		}
 		text = fmt.Sprintf("route: %s\ncheck: %s %s %s:SUBJECT (consistency %s)", route.Match, object, route.Permission, f.config.Subject.Type, route.Consistency)
 	}
+
 	if err == nil {
 		for _, detail := range routeDetails(route) {
 			result[detail[0]] = detail[1]
 			text += "\n" + detail[0] + ": " + detail[1]
 		}
 	}
+
 	if f.env.JSON {
 		return cmp.Or(json.NewEncoder(f.env.Out).Encode(result), status)
 	}

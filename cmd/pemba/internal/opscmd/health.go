@@ -39,6 +39,7 @@ useful.`,
 			if err != nil {
 				return err
 			}
+
 			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 			defer cancel()
 			text, ok := getHealth(ctx, url)
@@ -49,6 +50,7 @@ useful.`,
 			return nil
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&addr, "admin-addr", defaultAdminAddr, "admin address of the node, `HOST:PORT`")
 	f.BoolVar(&alive, "liveness", false, "check only that the process responds (liveness): a node that is not ready must not be restarted")

@@ -38,6 +38,7 @@ standalone node cannot hold its level.`,
 		}
 		return nil
 	})
+
 	cmd.Flags().BoolVar(&release, "release", false, "let the feature level rise again")
 	return cmd
 }

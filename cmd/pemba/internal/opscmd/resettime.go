@@ -48,6 +48,7 @@ func resetTime(ctx context.Context, stdio *cli.IO, s *cli.Servers, o resetTimeOp
 	}
 	ahead := plan.GetWatermarkOffset().AsDuration()
 	resets := ahead > 0 && !o.dryRun
+
 	if !stdio.JSON {
 		printTimeReset(stdio.Out, plan)
 	} else if resets && !o.yes {
@@ -58,11 +59,13 @@ func resetTime(ctx context.Context, stdio *cli.IO, s *cli.Servers, o resetTimeOp
 			return err
 		}
 	}
+
 	if resets {
 		if _, err := changeMembers(ctx, s, pb.ClusterServiceClient.ResetTime, &pb.ResetTimeRequest{ConfirmedWatermarkOffset: plan.GetWatermarkOffset()}); err != nil {
 			return err
 		}
 	}
+
 	if stdio.JSON {
 		return cli.PrintMessageWith(stdio.Out, plan, "reset", resets)
 	}

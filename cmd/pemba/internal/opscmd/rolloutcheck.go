@@ -80,6 +80,7 @@ func (r *rollout) check(ctx context.Context, out io.Writer) error {
 		cli.Println(out, cli.Good.Text("the change needs no check"))
 		return nil
 	}
+
 	end := time.Now().Add(r.timeout)
 	for {
 		danger, advice := r.findDanger(change, r.probePods(ctx, change.kept))
@@ -129,6 +130,7 @@ func (r *rollout) findDanger(change podChange, pods []podReport) (danger, advice
 	if len(ready) == 0 && (change.shrinks || len(pods) > 1) {
 		return "The voters cannot be counted because no node is ready", r.adviseWithoutNodes(change, pods)
 	}
+
 	futurePods := r.podNames(change.after)
 	for _, p := range ready {
 		stranded := slices.DeleteFunc(slices.Clone(p.voters), func(id string) bool { return slices.Contains(futurePods, id) })
@@ -136,15 +138,18 @@ func (r *rollout) findDanger(change podChange, pods []podReport) (danger, advice
 			return fmt.Sprintf("This change would leave %d of %d voters without a pod", len(stranded), len(p.voters)), adviseShrinking(stranded)
 		}
 	}
+
 	if !change.restarts || len(pods) == 1 {
 		return "", ""
 	}
+
 	// Only the last pod is allowed to be down. Kubernetes replaces that pod first, and waits until it is
 	// ready before it stops another.
 	down := slices.DeleteFunc(slices.Clone(pods[:len(pods)-1]), func(p podReport) bool { return p.err == nil })
 	if len(down) > 0 {
 		return "This change would stop a second voter", listReasons(down) + r.adviseRepair(down)
 	}
+
 	const minVotersForRestart = 3
 	for _, p := range ready {
 		if len(p.voters) >= minVotersForRestart {

@@ -48,6 +48,7 @@ all at the same revision. The exit code is 0 if all are allowed.`,
 		}
 		return runCheck(ctx, env, s, args, o)
 	})
+
 	o.contextFlags.add(cmd)
 	o.ConsistencyFlags.Add(cmd)
 	return cmd

@@ -45,6 +45,7 @@ With --json, it prints the API's response, which includes the consistency token.
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return listFilter(ctx, env, s, args, o)
 	})
+
 	o.contextFlags.add(cmd)
 	o.ConsistencyFlags.Add(cmd)
 	cmd.Flags().StringSliceVar(&o.columns, "column", nil, "a `RELATION@TYPE` that the table also has (repeatable)")
@@ -66,6 +67,7 @@ func listFilter(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 	if err != nil {
 		return err
 	}
+
 	reply, err := pb.NewPermissionServiceClient(s).GetRowFilter(ctx, &pb.GetRowFilterRequest{
 		Tenant:           env.Tenant,
 		Type:             args[0],
@@ -84,6 +86,7 @@ func listFilter(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 	case env.JSON:
 		return cli.PrintMessage(env.Out, reply)
 	}
+
 	lines, err := filterLines(reply.GetFilter())
 	if err != nil {
 		return err
@@ -93,6 +96,7 @@ func listFilter(ctx context.Context, env *cli.Env, s *cli.Servers, args []string
 			return err
 		}
 	}
+
 	if reply.GetFallback() {
 		cli.Println(env.Err, cli.Plain.Text("pemba: fell back to a list of IDs: "+reply.GetMessage()))
 	}
@@ -134,6 +138,7 @@ func filterLines(f *pb.RowFilter) (lines []string, _ error) {
 	if len(operands) == 0 {
 		return nil, errors.New("the server sent a filter that this version of pemba does not understand; upgrade the CLI")
 	}
+
 	prefix := ""
 	for _, operand := range operands {
 		inner, err := filterLines(operand)

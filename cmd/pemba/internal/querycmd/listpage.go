@@ -60,6 +60,7 @@ func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.ListResult, err
 			return err
 		}
 	}
+
 	if l.env.JSON {
 		// Flush reports the error of this write.
 		_ = cli.PrintJSON(out, listSummary{
@@ -76,6 +77,7 @@ func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.ListResult, err
 	if err := out.Flush(); err != nil {
 		return err
 	}
+
 	delete(unusual, "")
 	for _, kind := range slices.Sorted(maps.Keys(unusual)) {
 		cli.PrintProblem(l.env.Err, fmt.Sprintf("of these, %s: %d", kind, unusual[kind]))

@@ -52,6 +52,7 @@ func listPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 	if err != nil {
 		return err
 	}
+
 	reply, err := pb.NewPermissionServiceClient(s).ListPermissions(ctx, &pb.ListPermissionsRequest{
 		Tenant:             env.Tenant,
 		Object:             tuplepb.Object(object),

@@ -56,6 +56,7 @@ The command needs the read and check scopes, and audit for authors.`,
   pemba review document:salaries --baseline salaries.csv`,
 		Args: cli.MaxArgs(1),
 	}, r.run)
+
 	f := cmd.Flags()
 	f.BoolVar(&r.request.WholeTenant, "all", false, "review the whole tenant")
 	f.BoolVar(&r.request.AsSubject, "subject", false, "review what the argument has access to, even if it is also an object")
@@ -67,6 +68,7 @@ The command needs the read and check scopes, and audit for authors.`,
 	f.BoolVar(&r.isCSV, "csv", false, "print the review as CSV")
 	f.StringVar(&r.baseline, "baseline", "", "print what has changed since the review in this CSV `FILE`")
 	r.consistency.Add(cmd)
+
 	cmd.MarkFlagsMutuallyExclusive("csv", "baseline", "summary", "paths")
 	cmd.MarkFlagsMutuallyExclusive("csv", "baseline", "summary", "match")
 	cmd.MarkFlagsMutuallyExclusive("all", "subject")
@@ -100,6 +102,7 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 	if r.request.GetWholeTenant() == (len(args) == 1) {
 		return errors.New("name either an object, a subject or a type, or use --all for the whole tenant")
 	}
+
 	var earlier *review.File
 	if r.baseline != "" {
 		data, err := r.env.ReadFile(r.baseline)
@@ -110,6 +113,7 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 			return fmt.Errorf("--baseline %s: %w; use a file that \"pemba review --csv\" has printed", r.baseline, err)
 		}
 	}
+
 	reply, err := r.fetch(ctx, s, args)
 	if err != nil {
 		return err
@@ -122,6 +126,7 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 	if reply.GetSubjectUnknown() {
 		cli.Warnf(r.env.Err, "%s; it has only the access that wildcards give", reply.GetSubjectUnknownMessage())
 	}
+
 	// Write errors are reported when out is flushed.
 	out := cli.NewBuffer(r.env.Out)
 	status := cli.ExitOK
@@ -136,6 +141,7 @@ func (r *reviewCommand) run(ctx context.Context, s *cli.Servers, args []string) 
 	if err := cmp.Or(err, out.Flush()); err != nil {
 		return err
 	}
+
 	if file.Status != review.Complete {
 		// Repeat the warning. The first one may have scrolled away or been redirected to a file.
 		cli.Warnf(r.env.Err, "the review is %s", file.Status)
@@ -189,6 +195,7 @@ func (r *reviewCommand) printReview(out io.Writer, reply *pb.ReviewResponse, fil
 		file.Records = slices.DeleteFunc(file.Records, func(record review.Record) bool { return !containsText(&record, r.filter) })
 		return printReviewJSON(out, reply.GetSummaryLines(), file)
 	}
+
 	printHeading(out, &file.Header)
 	lines := reply.GetSummaryLines()
 	isEmpty := len(lines) == 0 && file.Status == review.Complete
@@ -201,6 +208,7 @@ func (r *reviewCommand) printReview(out io.Writer, reply *pb.ReviewResponse, fil
 		fmt.Fprintln(out)
 		printSummary(out, reply.GetTargetKind(), lines)
 	}
+
 	tables := newReviewTables(file.Records, r.filter)
 	switch {
 	case isEmpty:
@@ -277,6 +285,7 @@ func (r *reviewCommand) printChanges(out io.Writer, earlier, later *review.File)
 	if !isSameTenant(earlier.Token, later.Token) {
 		cli.Warnf(r.env.Err, "%s is from another cluster, or from another tenant of the same name", r.baseline)
 	}
+
 	status := cli.ExitOK
 	switch {
 	case earlier.Status != review.Complete:
@@ -284,11 +293,13 @@ func (r *reviewCommand) printChanges(out io.Writer, earlier, later *review.File)
 	case len(changes) > 0:
 		status = cli.ExitNo
 	}
+
 	if r.env.JSON {
 		return status, cli.PrintJSON(out, map[string]any{
 			"before": jsonHeader(earlier), "after": jsonHeader(later), "changes": append([]review.Change{}, changes...),
 		})
 	}
+
 	if earlier.Status != review.Complete {
 		cli.Warnf(out, "the review in %s is %s; rows that it lacks are shown as unknown", r.baseline, earlier.Status)
 	}
@@ -297,6 +308,7 @@ func (r *reviewCommand) printChanges(out io.Writer, earlier, later *review.File)
 		fmt.Fprintln(out, "rows that are missing now are not reported")
 	}
 	fmt.Fprintf(out, "changes since %s: %d\n", earlier.Time, len(changes))
+
 	var table cli.Table
 	for _, c := range changes {
 		before, after := c.Old.Via, c.New.Via
@@ -335,6 +347,7 @@ func printSummary(w io.Writer, scope pb.ReviewResponse_TargetKind, lines []*pb.R
 			heading += " (" + review.OnlySubtracted + ")"
 		}
 		cli.Println(w, cli.Heading.Text(heading))
+
 		n, indirect := 0, 0
 		for ; n < len(lines) && lines[n].GetPermission() == lines[0].GetPermission() && lines[n].GetType() == lines[0].GetType(); n++ {
 			mark := cli.Caution.Text("!")
@@ -349,6 +362,7 @@ func printSummary(w io.Writer, scope pb.ReviewResponse_TargetKind, lines []*pb.R
 				cli.Println(w, "  ", mark, " ", lines[n].GetText(), notes)
 			}
 		}
+
 		if indirect > maxIndirectLines {
 			fmt.Fprintf(w, "    ... of %s groups and objects in all\n", numfmt.Thousands(indirect))
 		}

@@ -50,6 +50,7 @@ func newReviewTables(records []review.Record, filter string) (tables []*reviewTa
 		if !slices.Contains(t.permissions, r.Permission) {
 			t.permissions = append(t.permissions, r.Permission)
 		}
+
 		pair := accessPair{r.Subject, r.Object}
 		if t.byPair[pair] == nil {
 			t.byPair[pair] = &reviewLine{accessPair: pair}
@@ -57,6 +58,7 @@ func newReviewTables(records []review.Record, filter string) (tables []*reviewTa
 		}
 		t.byPair[pair].records = append(t.byPair[pair].records, r)
 	}
+
 	for _, t := range tables {
 		t.lines = slices.DeleteFunc(t.lines, func(l *reviewLine) bool {
 			return !slices.ContainsFunc(l.records, func(r *review.Record) bool { return containsText(r, filter) })
@@ -139,12 +141,14 @@ func printReviewTables(w io.Writer, tables []*reviewTable, scope pb.ReviewRespon
 		}
 		keys := names("OBJECT", "SUBJECT")
 		table := cli.Table{Header: slices.Concat(keys, t.permissions), Keys: len(keys), PipeWidth: pipeWidth}
+
 		for _, l := range t.lines {
 			for _, r := range l.records {
 				if name := t.objectType + "#" + r.Permission; strings.HasPrefix(r.Note, review.OnlySubtracted) && !slices.Contains(subtracted, name) {
 					subtracted = append(subtracted, name)
 				}
 			}
+
 			var row []any
 			for _, name := range names(l.object, l.subject) {
 				row = append(row, name)
@@ -156,9 +160,11 @@ func printReviewTables(w io.Writer, tables []*reviewTable, scope pb.ReviewRespon
 			}
 			table.Add(row...)
 		}
+
 		fmt.Fprintln(w)
 		_ = table.Print(w)
 	}
+
 	var legend []string
 	for _, m := range cellMeanings {
 		if isUsed[m[0]] {
@@ -205,6 +211,7 @@ func pathTexts(r *review.Record) (texts []string) {
 	if r.Via == "" {
 		return texts
 	}
+
 	authors, times := strings.Split(r.Author, review.PathSeparator), strings.Split(r.Time, review.PathSeparator)
 	for i, path := range strings.Split(r.Paths, review.PathSeparator) {
 		switch path {
@@ -215,6 +222,7 @@ func pathTexts(r *review.Record) (texts []string) {
 			texts = append(texts, ": as the object itself")
 			continue
 		}
+
 		var lines []string
 		for t := range strings.SplitSeq(path, " > ") {
 			if !slices.Contains(lines, t) {

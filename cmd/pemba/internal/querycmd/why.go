@@ -63,6 +63,7 @@ within the history retention period.`,
 		}
 		return o.explain(ctx, env, s, args)
 	})
+
 	flags := cmd.Flags()
 	flags.BoolVar(&o.audit, "audit", false, "also search the audit trail for who wrote each tuple, and when; needs permission to read it")
 	flags.BoolVar(&o.tree, "tree", false, "print the steps of the evaluation instead of the changes that would reverse it")

@@ -52,6 +52,7 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 		// equivalent, because only wildcard tuples can match it.
 		line.Subject.ID = "anybody-" + rand.Text()[:8]
 	}
+
 	check := &pb.CheckRequest{
 		Tenant:           line.Tenant,
 		Object:           tuplepb.Object(line.Object),
@@ -61,6 +62,7 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 		ContextualTuples: tuplepb.Tuples(line.Contextual),
 		Consistency:      cli.Exactly(line.Token),
 	}
+
 	switch hasFlags := o.context != "" || len(o.contextual) > 0; {
 	case hasFlags && !line.IsContextOmitted:
 		return errors.New("--context and --contextual-tuple are only for lines whose context was left out")
@@ -73,6 +75,7 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 	case line.IsContextOmitted:
 		cli.Warnf(env.Err, "the context of the check was not recorded; supply it with --context and --contextual-tuple")
 	}
+
 	request := &pb.ExplainRequest{
 		Check:           check,
 		IncludeRemedies: !o.tree,

@@ -31,6 +31,7 @@ counterexample. Other YAML files are ignored. Imports and schemaFile follow the 
 			if cli.IsTerminal(stdio.In) {
 				fmt.Fprintln(stdio.Err, `Waiting for an editor on standard input. To check a file in a terminal, use "pemba validate".`)
 			}
+
 			config := lsp.Config{Version: cli.VersionText(), AllowExternalFiles: stdio.FileOptions.AllowExternalFiles, Log: stdio.Err}
 			err := lsp.Serve(cmd.Context(), stdio.In, stdio.Data(), config)
 			if errors.Is(err, lsp.ErrNoShutdown) {
@@ -39,6 +40,7 @@ counterexample. Other YAML files are ignored. Imports and schemaFile follow the 
 			return err
 		},
 	}
+
 	cmd.Flags().Bool("stdio", false, "has no effect; accepted because some editors pass it")
 	cmd.Flags().String("clientProcessId", "", "the editor's process `ID`; has no effect")
 	_ = cmd.Flags().MarkHidden("clientProcessId")

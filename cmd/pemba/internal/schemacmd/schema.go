@@ -61,6 +61,7 @@ values that they store for a caveat. Expired tuples that the schema does not all
 		}
 		return gate.Write(ctx, env, s, file)
 	})
+
 	gate.AddFlags(cmd)
 	gate.AddUnusedValuesFlag(cmd)
 	env.AddFileFlags(cmd)

@@ -30,6 +30,7 @@ chain gets named helper permissions, and each private permission a public name.
 			if _, _, errs := file.Schema.Check(); len(errs) > 0 {
 				return errs
 			}
+
 			text, err := schema.Desugar(file.Schema.Text)
 			if err != nil {
 				return err
@@ -37,6 +38,7 @@ chain gets named helper permissions, and each private permission a public name.
 			return cli.PrintText(stdio.Data(), text)
 		},
 	}
+
 	stdio.AddFileFlags(cmd)
 	return cmd
 }

@@ -63,8 +63,10 @@ check scopes.`,
 			return cli.MaxArgs(2)(cmd, args)
 		},
 	})
+
 	o.add(cmd)
 	env.AddFileFlags(cmd)
+
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := cli.OneStdin(cmd, append([]string{o.queries}, args...)); err != nil {
 			return err
@@ -72,6 +74,7 @@ check scopes.`,
 		if len(args) == 2 && o.wantsImpact() {
 			return errors.New("--impact compares access to stored objects; omit OLD to ask a server")
 		}
+
 		if len(args) == 2 {
 			if err := cli.RejectFlags(cmd, "with two files", append(cli.ConnectionFlags, "tenant", "at", "at-least", "latest", "queries")...); err != nil {
 				return err
@@ -117,6 +120,7 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	if _, _, errs := file.Schema.Check(); len(errs) > 0 {
 		return errs
 	}
+
 	source := file.Schema.Text
 	consistency, err := o.Message()
 	if err != nil {
@@ -130,10 +134,12 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 		// enough for the impact analysis.
 		s = s.WithTimeout(s.Timeout + o.impactTime*time.Duration(len(s.Addrs)))
 	}
+
 	reply, err := pb.NewSchemaServiceClient(s).DiffSchema(ctx, request)
 	if err != nil {
 		return err
 	}
+
 	var replay *replayReport
 	if o.queries != "" {
 		replay, err = replayQueries(ctx, env, s, o.queries, source, reply)
@@ -144,6 +150,7 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	if err := printDiffAndReplay(env.IO, reply, replay); err != nil {
 		return err
 	}
+
 	passes, err := o.failOn.passes(ctx, env.IO, file, reply)
 	switch {
 	case err != nil:
@@ -210,6 +217,7 @@ func diffFiles(ctx context.Context, stdio *cli.IO, oldName, newName string, fail
 		}
 		schemas[i] = parsed
 	}
+
 	changes, err := schema.Diff(ctx.Err, schemas[0], schemas[1])
 	if err != nil {
 		return err
@@ -222,11 +230,13 @@ func diffFiles(ctx context.Context, stdio *cli.IO, oldName, newName string, fail
 	if err != nil {
 		return err
 	}
+
 	effects := schema.Summarize(schemas[0], schemas[1], changes)
 	reply := native.DiffResponse(&authz.SchemaDiff{Changes: changes, Effects: effects, Constraints: constraints, Text: text.String()})
 	if err := printDiff(stdio, reply); err != nil {
 		return err
 	}
+
 	passes, err := failOn.passes(ctx, stdio, files[1], reply)
 	if err == nil && !passes {
 		return cli.ExitStatus(cli.ExitNo)

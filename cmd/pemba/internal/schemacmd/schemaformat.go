@@ -62,6 +62,7 @@ func formatSchemas(stdio *cli.IO, o *formatOptions, names []string) error {
 			changed = append(changed, file{name, text})
 		}
 	}
+
 	for _, f := range changed {
 		if o.check {
 			fmt.Fprintln(stdio.Out, f.name)
@@ -69,6 +70,7 @@ func formatSchemas(stdio *cli.IO, o *formatOptions, names []string) error {
 			return err
 		}
 	}
+
 	if o.check && len(changed) > 0 {
 		return cli.ExitStatus(cli.ExitNo)
 	}

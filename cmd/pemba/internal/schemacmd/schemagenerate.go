@@ -37,6 +37,7 @@ identifier.
 			return generateCode(cmd.Context(), stdio, o, args[0])
 		},
 	}
+
 	f := cmd.Flags()
 	f.StringVar(&o.language, "lang", "", "`LANGUAGE` of the code: go, typescript or python")
 	f.StringVar(&o.goPackage, "package", "", "`NAME` of the package (default: "+generate.DefaultPackage+")")

@@ -50,6 +50,7 @@ func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli
 	if err != nil {
 		return err
 	}
+
 	request := &pb.ListSchemaVersionsRequest{Tenant: env.Tenant, Consistency: consistency}
 	history, err := pb.NewSchemaServiceClient(s).ListSchemaVersions(ctx, request)
 	if err != nil {
@@ -59,6 +60,8 @@ func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli
 		fmt.Fprintln(env.Err, "note: the history is empty, because the tenant has no schema or is an OpenFGA store")
 		return nil
 	}
+
+	// Start at the oldest version, so that each one can be compared with its predecessor.
 	var versions []schemaVersion
 	previous, previousConstraints := &schema.Schema{}, constraint.Set{}
 	for _, v := range slices.Backward(history.GetVersions()) {
@@ -67,6 +70,7 @@ func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli
 		if err != nil {
 			return fmt.Errorf("read version %d: %w", v.GetVersion(), err)
 		}
+
 		version := schemaVersion{Version: v.GetVersion(), Time: v.GetWriteTime().AsTime(), Author: v.GetAuthor(), Bytes: v.GetSizeBytes()}
 		if len(versions) > 0 || v.GetVersion() == 1 {
 			version.Changes, err = changeTexts(ctx, previous, current)
@@ -78,9 +82,11 @@ func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, flags *cli
 				version.Changes = slices.Insert(version.Changes, 0, "changed constraints")
 			}
 		}
+
 		versions = append(versions, version)
 		previous, previousConstraints = current, constraints
 	}
+
 	slices.Reverse(versions)
 	return printSchemaVersions(env.IO, versions)
 }

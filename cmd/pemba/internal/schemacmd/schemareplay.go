@@ -46,6 +46,7 @@ type schemaReplay struct {
 // run replays all queries in the named file and records the differences in r.report.
 func (r *schemaReplay) run(ctx context.Context, stdio *cli.IO, file string) error {
 	name := cli.InputName(file)
+
 	// otherTenant names one of the skipped tenants, as an example for the error message.
 	otherTenant := ""
 	for line, err := range stdio.Queries(ctx, file) {
@@ -73,6 +74,7 @@ func (r *schemaReplay) run(ctx context.Context, stdio *cli.IO, file string) erro
 	if err := r.flush(ctx); err != nil {
 		return err
 	}
+
 	// A file without usable queries is an error, because exit status 0 would mean that nothing changes.
 	switch {
 	case r.report.Checks+r.report.ContextOmitted+r.report.Lists > 0:

@@ -63,6 +63,7 @@ schema, or "# ignore-warning: unknown-id" at an assertion, silences a warning th
 			return validateFiles(cmd.Context(), stdio, strict, args)
 		},
 	}
+
 	cmd.Flags().BoolVar(&stdio.JSON, "json", false, "print JSON")
 	strict.addFlags(cmd)
 	stdio.AddFileFlags(cmd)
@@ -176,6 +177,7 @@ func (v *validator) validate(ctx context.Context, name string) (validationResult
 		return validationResult{}, err
 	}
 	defer release()
+
 	f, err := validationfile.Read(name, data, v.stdio.FileOptions)
 	if invalid, ok := errors.AsType[*validationfile.Error](err); ok {
 		// This file may have been meant to replace the schema, so stop checking tuples against the previous
@@ -186,9 +188,11 @@ func (v *validator) validate(ctx context.Context, name string) (validationResult
 	if err != nil {
 		return validationResult{}, err
 	}
+
 	if !f.HasSchema() {
 		return v.validateTuples(ctx, name, cli.TupleLines(ctx, f, data, name))
 	}
+
 	// The schema applies to the files of tuples that follow.
 	v.schemaName = name
 	v.schema = nil
@@ -288,6 +292,7 @@ func (v *validator) runTests(ctx context.Context, f *validationfile.File) (valid
 	if err != nil {
 		return result, err
 	}
+
 	for _, m := range r.Errors {
 		result.Errors = append(result.Errors, cli.OneLine(m.Error()))
 		if r.IsSchemaValid {
@@ -297,6 +302,7 @@ func (v *validator) runTests(ctx context.Context, f *validationfile.File) (valid
 	for _, w := range slices.Concat(r.SchemaWarnings, r.Warnings) {
 		result.Warnings = append(result.Warnings, cli.OneLine(w.Error()))
 	}
+
 	if r.IsSchemaValid {
 		result.Tuples = len(f.Tuples)
 		result.Assertions = len(f.Assertions)
@@ -305,16 +311,19 @@ func (v *validator) runTests(ctx context.Context, f *validationfile.File) (valid
 			cli.TuplesText(result.Tuples), numfmt.Count(result.Assertions, "assertion"), numfmt.Count(result.Expected, "expected relation"))
 		v.schema, _, _ = f.Schema.Check()
 	}
+
 	result.Invariants = invariantResults(r.Proofs)
 	if len(r.Proofs) > 0 {
 		result.summary += ", " + numfmt.Count(len(r.Proofs), "invariant")
 	}
+
 	if f.Kind == validationfile.OpenFGAStoreFile {
 		result.Tuples = r.Store.Tuples
 		result.Assertions = r.Store.Checks + r.Store.Lists
 		result.summary = fmt.Sprintf("%s, %s, %s, %s",
 			cli.TuplesText(r.Store.Tuples), numfmt.Count(r.Store.Tests, "test"), numfmt.Count(r.Store.Checks, "check"), numfmt.Count(r.Store.Lists, "list"))
 	}
+
 	result.OK = len(r.Errors) == 0
 	return result, nil
 }

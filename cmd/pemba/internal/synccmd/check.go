@@ -30,6 +30,7 @@ The command does not know pemba's schema. "pemba sync diff" also checks the quer
 			if err != nil {
 				return err
 			}
+
 			if err := printFindings(env.IO, found); err != nil {
 				return err
 			}
@@ -39,6 +40,7 @@ The command does not know pemba's schema. "pemba sync diff" also checks the quer
 			return nil
 		},
 	}
+
 	flags.add(cmd)
 	return cmd
 }

@@ -42,6 +42,7 @@ applies to all deletions.`,
 		Annotations: map[string]string{cli.LongRunning: "true"},
 		Args:        cli.ExactArgs(1),
 	}, cli.Retrying(f.run))
+
 	f.database.add(cmd)
 	addOverrideFlags(cmd, &f.overrides)
 	flags := cmd.Flags()

@@ -54,6 +54,7 @@ func (r *runCommand) run(ctx context.Context, s *cli.Servers, args []string) err
 	if err := checkOverrides(r.overrides); err != nil {
 		return err
 	}
+
 	comparison, err := r.source.compare(ctx, r.env, s, args)
 	if err != nil {
 		return err
@@ -62,6 +63,7 @@ func (r *runCommand) run(ctx context.Context, s *cli.Servers, args []string) err
 	if err != nil {
 		return s.WrapError(err)
 	}
+
 	if held := len(comparison.Differences) - repair.Len(); held > 0 {
 		cli.Warnf(r.env.Err, "only revocations are written until the bad rows are fixed; held back: %s", cli.TuplesText(held))
 	}
@@ -71,6 +73,7 @@ func (r *runCommand) run(ctx context.Context, s *cli.Servers, args []string) err
 			return err
 		}
 	}
+
 	if err := repair.Register(ctx); err != nil {
 		return s.WrapError(err)
 	}
@@ -79,6 +82,7 @@ func (r *runCommand) run(ctx context.Context, s *cli.Servers, args []string) err
 			return err
 		}
 	}
+
 	if len(comparison.BadRows) > 0 {
 		return cli.ExitStatus(cli.ExitNo)
 	}

@@ -32,10 +32,12 @@ up the change. The SQL is idempotent. This command makes no connections.`,
 			if err != nil {
 				return err
 			}
+
 			sql := postgres.InstallSQL(file, role)
 			if remove {
 				sql = postgres.RemoveSQL(file)
 			}
+
 			if env.IO.JSON {
 				return cli.PrintJSON(env.IO.Out, map[string]string{"sql": sql})
 			}
@@ -43,6 +45,7 @@ up the change. The SQL is idempotent. This command makes no connections.`,
 			return err
 		},
 	}
+
 	cmd.Flags().StringVar(&role, "role", "pemba_sync", "the `name` of the role with which the follower connects")
 	cmd.Flags().BoolVar(&remove, "remove", false, "print the SQL that removes the sync from the database")
 	return cmd

@@ -45,6 +45,7 @@ Runs with --tuples-file appear under a name that begins with "list-".`,
 		if err != nil {
 			return s.WrapError(err)
 		}
+
 		for _, sync := range syncs {
 			if err := printSync(env.IO, sync); err != nil {
 				return err
@@ -120,12 +121,14 @@ its file without the relation, or reclaim it with "pemba sync resume". Its tuple
 		if err != nil {
 			return err
 		}
+
 		if len(shapes) > 0 {
 			return s.WrapWriteError(syncclient.New(s.Client).ReleaseShapes(ctx, env.Tenant, args[0], shapes),
 				`it is unknown whether the relations were released; "pemba sync list" shows them`)
 		}
 		return s.WrapWriteError(syncclient.New(s.Client).Release(ctx, env.Tenant, args[0]), "it is unknown whether the sync was released; releasing it again is safe")
 	})
+
 	cmd.Flags().StringArrayVar(&relations, "relation", nil, "release only this `SHAPE`, such as doc#viewer@user; repeatable")
 	return cmd
 }

@@ -86,6 +86,7 @@ func Read(r io.Reader, name string, api API) (*File, error) {
 	// malformed is the first error from parsing the input as plain queries. It is ignored if the input turns
 	// out to be a request log.
 	var malformed error
+
 	in := bufio.NewReaderSize(r, maxLine)
 	for number, isLast := 1, false; !isLast; number++ {
 		line, err := in.ReadSlice('\n')
@@ -96,6 +97,7 @@ func Read(r io.Reader, name string, api API) (*File, error) {
 		if err != nil && !isLast {
 			return nil, fmt.Errorf("read %s: %w", name, err)
 		}
+
 		switch i := slices.IndexFunc(logFormats, func(f logFormat) bool { return bytes.Contains(line, []byte(f.marker)) }); {
 		case i >= 0:
 			queries, err := logFormats[i].parse(line)
@@ -110,10 +112,12 @@ func Read(r io.Reader, name string, api API) (*File, error) {
 				malformed = fmt.Errorf("%s:%d: %w", name, number, err)
 			}
 		}
+
 		if len(logged.Queries)+len(plain.Queries) > MaxQueries {
 			return nil, fmt.Errorf("%s has more than %d queries; use a part of it, such as its first %d lines", name, MaxQueries, number-1)
 		}
 	}
+
 	switch {
 	case isLog:
 		return logged, nil

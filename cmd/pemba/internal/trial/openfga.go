@@ -67,6 +67,7 @@ func (s OpenFGA) Send(ctx context.Context, q Query) (response Result, err error)
 	if err != nil {
 		return response, err
 	}
+
 	addObject := func(object string) error {
 		_, id, _ := strings.Cut(object, ":")
 		return response.add(id, Allowed)
@@ -81,6 +82,7 @@ func (s OpenFGA) Send(ctx context.Context, q Query) (response Result, err error)
 		case r.Allowed != nil:
 			response.Decision = Denied
 		}
+
 		for i := 0; i < len(r.Objects) && err == nil; i++ {
 			err = addObject(r.Objects[i])
 		}
@@ -96,6 +98,7 @@ func (s OpenFGA) Send(ctx context.Context, q Query) (response Result, err error)
 		}
 		return err
 	})
+
 	if err == nil && q.Op == bench.Check && response.Decision == "" {
 		err = &Failure{Code: "malformed response", Message: `the response has no field "allowed"`}
 	}
@@ -119,6 +122,7 @@ func openFGARequest(q Query) (method string, request proto.Message, err error) {
 	if err != nil {
 		return "", nil, err
 	}
+
 	var contextual *fga.ContextualTupleKeys
 	for _, t := range q.Contextual {
 		key := &fga.TupleKey{Object: t.Object.String(), Relation: t.Relation, User: t.Subject.String()}
@@ -130,6 +134,7 @@ func openFGARequest(q Query) (method string, request proto.Message, err error) {
 		}
 		contextual = &fga.ContextualTupleKeys{TupleKeys: append(contextual.GetTupleKeys(), key)}
 	}
+
 	consistency := openFGAConsistencies[q.Consistency]
 	switch q.Op {
 	case bench.ListObjects:
@@ -177,17 +182,20 @@ func (s OpenFGA) call(ctx context.Context, path string, request proto.Message, v
 			return &Failure{Kind: InvalidQuery, Code: "not sent", Message: err.Error()}
 		}
 	}
+
 	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(s.URL, "/")+path, bytes.NewReader(body))
 	if err != nil {
 		return &Failure{Code: "not sent", Message: err.Error()}
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("User-Agent", UserAgent)
+
 	reply, err := s.HTTP.Do(r)
 	if err != nil {
 		return &Failure{Code: "no response", Message: errors.Unwrap(err).Error()}
 	}
 	defer reply.Body.Close()
+
 	decoder := json.NewDecoder(http.MaxBytesReader(nil, reply.Body, maxResponseBytes))
 	if reply.StatusCode != http.StatusOK {
 		var page struct {
@@ -200,6 +208,7 @@ func (s OpenFGA) call(ctx context.Context, path string, request proto.Message, v
 		}
 		return page.failure(reply.StatusCode)
 	}
+
 	for {
 		response := openFGAResponse{isTruncated: reply.Header.Get("Pemba-Truncated") == "true"}
 		switch err := decoder.Decode(&response); {

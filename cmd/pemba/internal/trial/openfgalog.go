@@ -37,6 +37,7 @@ func parseOpenFGALine(line []byte) (queries []Query, err error) {
 	if err := decodeObject(line, &entry); err != nil {
 		return nil, err
 	}
+
 	decode := func(into proto.Message) error {
 		return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(entry.Request, into)
 	}
@@ -76,6 +77,7 @@ func parseOpenFGALine(line []byte) (queries []Query, err error) {
 	default:
 		err = skipOtherMethod
 	}
+
 	switch {
 	case err != nil:
 		return nil, err

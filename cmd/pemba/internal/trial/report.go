@@ -164,6 +164,7 @@ func (res *result) outcome() outcome {
 
 func (r *run) report(elapsed time.Duration) *Report {
 	report := &Report{Seconds: elapsed.Seconds(), Errors: r.errors.groups}
+
 	var all []*result
 	groups := map[Permission][]*result{}
 	for i := range r.results {
@@ -171,6 +172,7 @@ func (r *run) report(elapsed time.Duration) *Report {
 		all = append(all, res)
 		p := Permission{Op: res.query.Op, Name: res.query.Object.Type + "#" + res.query.Permission}
 		groups[p] = append(groups[p], res)
+
 		if len(res.entries) > 0 && res.outcome() == equal {
 			report.UnevenLists++
 		}
@@ -178,6 +180,7 @@ func (r *run) report(elapsed time.Duration) *Report {
 			report.OnlyPembaFailed++
 		}
 	}
+
 	report.Figures = figuresOf(all)
 	for p, results := range groups {
 		p.Figures = figuresOf(results)
@@ -187,6 +190,7 @@ func (r *run) report(elapsed time.Duration) *Report {
 		return cmp.Or(cmp.Compare(b.Queries, a.Queries), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Op, b.Op))
 	})
 	report.Slowest = slowestOf(all)
+
 	for _, s := range r.suspects {
 		if s.outcome == different {
 			report.Differences = append(report.Differences, s.difference())

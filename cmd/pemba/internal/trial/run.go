@@ -252,9 +252,11 @@ func (r *run) compare(q *Query, first Side) {
 	if !ok {
 		return
 	}
+
 	ids := differingEntries(responses[Peer], responses[Pemba])
 	slices.Sort(ids)
 	res := result{query: q, replies: replies, peerLength: len(responses[Peer].Entries)}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {

@@ -192,6 +192,7 @@ func TestRun_ReportsAListOfPembaThatContradictsACheck(t *testing.T) {
 	page := objects
 	page.Limit = 2
 	one, two, others, everybody := entries{"0": Allowed}, entries{"0": Allowed, "2": Allowed}, entries{"4": Allowed, "6": Allowed}, entries{"*": Allowed}
+
 	for name, c := range map[string]struct {
 		query Query
 		peer  entries
@@ -224,11 +225,13 @@ func TestRun_ReportsAListOfPembaThatContradictsACheck(t *testing.T) {
 			}
 		})
 	}
+
 	bubble(t, "the copy catches up after the list", func(t *testing.T) {
 		start := time.Now()
 		lagging := allowing(100, func(doc int, q Query) bool { return isEven(doc, q) && time.Since(start) > 0 })
 		expect(t, runWith(t.Context(), allowing(100, isEven), lagging, []Query{objects}), "0 equal, 0 different, 1 changing, 0 failed, 0 unverified")
 	})
+
 	bubble(t, "a revoked entry does not hide the others", func(t *testing.T) {
 		start := time.Now()
 		isAllowed := func(doc int, q Query) bool {
@@ -237,6 +240,7 @@ func TestRun_ReportsAListOfPembaThatContradictsACheck(t *testing.T) {
 		expect(t, runWith(t.Context(), allowing(3, isAllowed), allowing(1, isAllowed), []Query{objects}),
 			"0 equal, 1 different, 0 changing, 0 failed, 0 unverified", "doc:4 view user:ann: allowed, allowed because of 4")
 	})
+
 	bubble(t, "every tuple changes all the time", func(t *testing.T) {
 		// A false difference has a chance of less than 2^-40 for each entry.
 		coin := func(int, Query) bool { return rand.N(2) == 0 }

@@ -61,12 +61,14 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, q Q
 	if err != nil {
 		return response, err
 	}
+
 	object := &v1.ObjectReference{ObjectType: q.Object.Type, ObjectId: q.Object.ID}
 	subject := &v1.SubjectReference{Object: &v1.ObjectReference{ObjectType: q.Subject.Type, ObjectId: q.Subject.ID}, OptionalRelation: q.Subject.Relation}
 	consistency := &v1.Consistency{Requirement: &v1.Consistency_MinimizeLatency{MinimizeLatency: true}}
 	if q.Consistency == FullyConsistent {
 		consistency.Requirement = &v1.Consistency_FullyConsistent{FullyConsistent: true}
 	}
+
 	switch q.Op {
 	case bench.ListObjects:
 		stream, err := service.LookupResources(ctx, &v1.LookupResourcesRequest{
@@ -83,6 +85,7 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, q Q
 			})
 		}
 		return response, err
+
 	case bench.ListSubjects:
 		stream, err := service.LookupSubjects(ctx, &v1.LookupSubjectsRequest{
 			Resource:                object,
@@ -97,6 +100,7 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, q Q
 		}
 		return response, err
 	}
+
 	reply, err := service.CheckPermission(ctx, &v1.CheckPermissionRequest{
 		Resource:    object,
 		Permission:  q.Permission,

@@ -55,6 +55,7 @@ func parseSpiceDBLine(line []byte) (queries []Query, err error) {
 	if bytes.IndexByte(line, '\x1b') >= 0 {
 		line = colorCode.ReplaceAll(line, nil)
 	}
+
 	method, content := spiceDBMethod.FindSubmatch(line), spiceDBContent.FindIndex(line)
 	if method == nil || content == nil {
 		return nil, skipUnreadable
@@ -63,6 +64,7 @@ func parseSpiceDBLine(line []byte) (queries []Query, err error) {
 	if !isQuery {
 		return nil, skipOtherMethod
 	}
+
 	var request spiceDBRequest
 	if err := decodeObject(line[content[0]:], &request); err != nil {
 		return nil, err
@@ -71,6 +73,7 @@ func parseSpiceDBLine(line []byte) (queries []Query, err error) {
 	if len(items) == 0 {
 		items = []spiceDBRequest{request}
 	}
+
 	for _, r := range items {
 		q := Query{
 			Op:         op,
