@@ -172,25 +172,25 @@ func (q *Query) owners() []string {
 //
 // Records are ordered by time, to the extent that the nodes' clocks agree. The page ends early if the task in
 // ctx is canceled or rejected by the scheduler.
-func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*Page, error) {
-	from := bookmark{Rejected: map[string]uint64{}, NewestFirst: q.NewestFirst}
-	if q.From != "" {
+func (t *Trail) Read(ctx context.Context, query Query, others map[string]Reader) (*Page, error) {
+	from := bookmark{Rejected: map[string]uint64{}, NewestFirst: query.NewestFirst}
+	if query.From != "" {
 		from = bookmark{}
-		if !DecodeBookmark(q.From, &from) || from.Rejected == nil || from.NewestFirst != q.NewestFirst {
+		if !DecodeBookmark(query.From, &from) || from.Rejected == nil || from.NewestFirst != query.NewestFirst {
 			return nil, ErrPosition
 		}
 	}
 
 	// Open one cursor for the change log, at index 0, and one for each node's rejected calls.
 	if from.Since.IsZero() {
-		from.Since = q.Since
+		from.Since = query.Since
 	}
-	changes := t.changesCursor(&q, from)
+	changes := t.changesCursor(&query, from)
 	cursors := []*cursor{changes}
 	for node, read := range others {
-		cursors = append(cursors, rejectedCursor(&q, from, node, read.verified()))
+		cursors = append(cursors, rejectedCursor(&query, from, node, read.verified()))
 	}
-	cursors = append(cursors, rejectedCursor(&q, from, t.node, t.RejectedPart))
+	cursors = append(cursors, rejectedCursor(&query, from, t.node, t.RejectedPart))
 	last := len(cursors) - 1
 	if err := readFirst(ctx, cursors[1:last], changes, cursors[last]); err != nil {
 		return nil, err
@@ -198,7 +198,7 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 
 	// Merge the cursors by time until the page is full. If reading the change log fails midway, the next page
 	// reports the error.
-	page := NewPageBuilder(q)
+	page := NewPageBuilder(query)
 	task := work.Of(ctx)
 	var err error
 	for !page.IsFull() && changes.err == nil {
@@ -206,7 +206,7 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 		if err != nil {
 			break
 		}
-		c := first(cursors, q.NewestFirst)
+		c := first(cursors, query.NewestFirst)
 		page.End = c == nil
 		if page.End {
 			break

@@ -238,52 +238,52 @@ func AppendLine(dst []byte, r *Record) []byte {
 // its own revisions.
 //
 // AppendChange writes the JSON form of a Record by hand, because encoding/json is too slow for this path.
-func AppendChange(dst []byte, logName string, e *store.Effect) []byte {
-	kind := kindOf(e)
-	c := e.Command
+func AppendChange(dst []byte, logName string, effect *store.Effect) []byte {
+	kind := kindOf(effect)
+	command := effect.Command
 	if kind == "" {
 		return dst
 	}
 
 	dst = append(dst, lineStart...)
-	dst = strconv.AppendUint(dst, e.Incarnation, 10)
+	dst = strconv.AppendUint(dst, effect.Incarnation, 10)
 	if logName != "" {
 		dst = append(append(dst, '-'), logName...)
 	}
-	dst = strconv.AppendUint(append(dst, '-'), e.Revision, 10)
-	dst = strconv.AppendInt(append(dst, '-'), int64(e.Index), 10)
+	dst = strconv.AppendUint(append(dst, '-'), effect.Revision, 10)
+	dst = strconv.AppendInt(append(dst, '-'), int64(effect.Index), 10)
 
 	dst = append(append(dst, `","kind":"`...), kind...)
-	dst = time.Unix(0, e.Time).UTC().AppendFormat(append(dst, `","time":"`...), time.RFC3339Nano)
-	dst = strconv.AppendUint(append(dst, `","revision":`...), e.Revision, 10)
+	dst = time.Unix(0, effect.Time).UTC().AppendFormat(append(dst, `","time":"`...), time.RFC3339Nano)
+	dst = strconv.AppendUint(append(dst, `","revision":`...), effect.Revision, 10)
 	for _, f := range [...]struct{ name, value string }{
-		{`,"tenant":`, c.Tenant}, {`,"caller":`, c.Actor}, {`,"address":`, c.Address}, {`,"request_id":`, c.RequestID},
-		{`,"correlation_id":`, c.CorrelationID}, {`,"reason":`, c.Reason},
+		{`,"tenant":`, command.Tenant}, {`,"caller":`, command.Actor}, {`,"address":`, command.Address}, {`,"request_id":`, command.RequestID},
+		{`,"correlation_id":`, command.CorrelationID}, {`,"reason":`, command.Reason},
 	} {
 		if f.value != "" {
 			dst = appendText(append(dst, f.name...), f.value)
 		}
 	}
 
-	dst = appendTuples(dst, `,"checks":[`, checksOf(c), false)
-	deleted, hasOmitted := limitContexts(e.Deleted)
+	dst = appendTuples(dst, `,"checks":[`, checksOf(command), false)
+	deleted, hasOmitted := limitContexts(effect.Deleted)
 	// A replace operation may delete tuples in a different order on each node, so sort them.
-	hasReplacement := slices.ContainsFunc(c.Updates, func(u store.Update) bool { return u.Op == store.OpReplace })
+	hasReplacement := slices.ContainsFunc(command.Updates, func(u store.Update) bool { return u.Op == store.OpReplace })
 	dst = appendTuples(dst, `,"deleted":[`, deleted, hasReplacement)
 	if hasOmitted {
 		dst = append(dst, `,"contexts_omitted":true`...)
 	}
-	dst = appendTuples(dst, writtenStart, e.Written, false)
-	dst = appendRecords(dst, c.Records, tenantname.Name(c.Tenant).IsReserved())
+	dst = appendTuples(dst, writtenStart, effect.Written, false)
+	dst = appendRecords(dst, command.Records, tenantname.Name(command.Tenant).IsReserved())
 
 	if kind == TimeChange {
-		dst = appendText(append(dst, `,"message":`...), "an operator has set the time back to "+unixnano.Format(c.Watermark.Time))
+		dst = appendText(append(dst, `,"message":`...), "an operator has set the time back to "+unixnano.Format(command.Watermark.Time))
 	}
-	if len(c.Event) > 0 {
-		dst = base64.StdEncoding.AppendEncode(append(dst, `,"event":"`...), c.Event)
+	if len(command.Event) > 0 {
+		dst = base64.StdEncoding.AppendEncode(append(dst, `,"event":"`...), command.Event)
 		dst = append(dst, '"')
 	}
-	if readers := readersOf(c.Event); readers != "" {
+	if readers := readersOf(command.Event); readers != "" {
 		dst = appendText(append(dst, `,"organizations":`...), readers)
 	}
 	return append(dst, '}', '\n')

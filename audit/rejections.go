@@ -154,21 +154,21 @@ func (r *Rejection) Trim() {
 	r.Message = strings.ToValidUTF8(r.Message, "")
 }
 
-// Add records c, which happened at the time now. If an identical rejection was already recorded in this
-// window, Add only counts it. Add may modify c.
-func (r *CallRecorder) Add(c *Rejection, now time.Time) {
-	c.Trim()
+// Add records rejection, which happened at the time now. If an identical rejection was already recorded in this
+// window, Add only counts it. Add may modify rejection.
+func (r *CallRecorder) Add(rejection *Rejection, now time.Time) {
+	rejection.Trim()
 	now = now.UTC()
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	c.Kind = cmp.Or(c.Kind, Rejected)
+	rejection.Kind = cmp.Or(rejection.Kind, Rejected)
 	// Apply the limits only to rejections, so that a flood of them cannot hide an event such as an export.
-	if c.Kind == Rejected && r.repeats[c.key()] == nil {
-		c = r.limit(c)
+	if rejection.Kind == Rejected && r.repeats[rejection.key()] == nil {
+		rejection = r.limit(rejection)
 	}
 
-	key := c.key()
+	key := rejection.key()
 	if repeated := r.repeats[key]; repeated != nil {
 		repeated.Count++
 		if repeated.Count == 1 {
@@ -179,21 +179,21 @@ func (r *CallRecorder) Add(c *Rejection, now time.Time) {
 	}
 
 	record := Record{
-		Kind:          c.Kind,
+		Kind:          rejection.Kind,
 		Time:          now,
-		Tenant:        c.Tenant,
-		Incarnation:   c.Incarnation,
-		Caller:        c.Caller,
-		Address:       c.Address,
-		Event:         c.Event,
+		Tenant:        rejection.Tenant,
+		Incarnation:   rejection.Incarnation,
+		Caller:        rejection.Caller,
+		Address:       rejection.Address,
+		Event:         rejection.Event,
 		Node:          r.options.Node,
-		Method:        c.Method,
-		Code:          c.Code,
-		Reason:        c.Reason,
-		Message:       c.Message,
+		Method:        rejection.Method,
+		Code:          rejection.Code,
+		Reason:        rejection.Reason,
+		Message:       rejection.Message,
 		Count:         1,
-		CorrelationID: c.CorrelationID,
-		Organizations: readersOf(c.Event),
+		CorrelationID: rejection.CorrelationID,
+		Organizations: readersOf(rejection.Event),
 	}
 	r.write(record)
 

@@ -29,21 +29,21 @@ type WritesQuery struct {
 	ClusterIncarnation uint64
 }
 
-// Writes returns the next batch of the writes that q selects, oldest first. The batch covers the whole
-// revisions in (q.After, next], where q.After < next <= q.Until. It comes from one segment, and may be
-// empty. The store must already have applied the revision q.Until.
+// Writes returns the next batch of the writes that query selects, oldest first. The batch covers the whole
+// revisions in (query.After, next], where query.After < next <= query.Until. It comes from one segment, and may be
+// empty. The store must already have applied the revision query.Until.
 //
-// If the revisions that directly follow q.After are missing, Writes returns ErrGap, or ErrFilling while
+// If the revisions that directly follow query.After are missing, Writes returns ErrGap, or ErrFilling while
 // other members may still supply them.
-func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, next uint64, err error) {
-	if err := t.changes.await(ctx, q.Until); err != nil {
+func (t *Trail) Writes(ctx context.Context, query WritesQuery) (records []Record, next uint64, err error) {
+	if err := t.changes.await(ctx, query.Until); err != nil {
 		return nil, 0, err
 	}
 
 	// The flag is read first, because Fill may close the gap and clear the flag at any time.
 	wasFilling := t.isFilling.Load()
-	p, err := t.readChanges(ctx, Request{At: q.After})
-	switch isMissing := p.After != q.After || p.Until <= q.After; {
+	p, err := t.readChanges(ctx, Request{At: query.After})
+	switch isMissing := p.After != query.After || p.Until <= query.After; {
 	case err != nil:
 		return nil, 0, err
 	case isMissing && (wasFilling || t.isFilling.Load()):
@@ -52,11 +52,11 @@ func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, ne
 		return nil, 0, ErrGap
 	}
 
-	next = min(p.Until, q.Until)
-	start := fmt.Appendf(nil, "%s%d-", lineStart, q.ClusterIncarnation)
-	field := appendText([]byte(`,"tenant":`), q.Tenant)
+	next = min(p.Until, query.Until)
+	start := fmt.Appendf(nil, "%s%d-", lineStart, query.ClusterIncarnation)
+	field := appendText([]byte(`,"tenant":`), query.Tenant)
 	size := 0
-	for line := range bytes.Lines(p.Lines[offsetAfter(p.Lines, q.After):offsetAfter(p.Lines, next)]) {
+	for line := range bytes.Lines(p.Lines[offsetAfter(p.Lines, query.After):offsetAfter(p.Lines, next)]) {
 		if !bytes.HasPrefix(line, start) && bytes.HasPrefix(line, []byte(lineStart)) {
 			return nil, 0, ErrGap
 		}
@@ -79,7 +79,7 @@ func (t *Trail) Writes(ctx context.Context, q WritesQuery) (records []Record, ne
 		if err := json.Unmarshal(line, &r); err != nil {
 			return nil, 0, fmt.Errorf("read the audit trail: %w", err)
 		}
-		if r.Kind == Write && r.Tenant == q.Tenant {
+		if r.Kind == Write && r.Tenant == query.Tenant {
 			records = append(records, r)
 			size += len(line)
 		}

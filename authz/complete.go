@@ -53,7 +53,7 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	if err != nil {
 		return nil, err
 	}
-	v, g, err := tn.viewAndGraph(ctx, r.Consistency)
+	view, g, err := tn.viewAndGraph(ctx, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +67,7 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
 
-	out := &Completion{Token: tn.log.token(v)}
+	out := &Completion{Token: tn.log.token(view)}
 	versions := 0
 	// spend counts n more scanned tuple versions, and periodically yields to the scheduler. Once it has
 	// failed, it keeps returning the same error.
@@ -91,15 +91,15 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 			continue
 		}
 		names = append(names, d.Name)
-		types = append(types, v.Symbols().Lookup(d.Name))
-		if o := (tuple.Object{Type: d.Name, ID: r.Query}); tuple.ValidID(o.ID) && occursInTuple(v, o, pause) {
+		types = append(types, view.Symbols().Lookup(d.Name))
+		if o := (tuple.Object{Type: d.Name, ID: r.Query}); tuple.ValidID(o.ID) && occursInTuple(view, o, pause) {
 			matches.consider(o)
 		}
 	}
 
 	// Scan for the other IDs.
-	scanErr := v.Objects(types, pause, func(typ int, n store.ObjectID) {
-		_, id := v.ObjectName(n)
+	scanErr := view.Objects(types, pause, func(typ int, n store.ObjectID) {
+		_, id := view.ObjectName(n)
 		if id != r.Query && spend(len(id)/bytesPerVersion) == nil {
 			matches.consider(tuple.Object{Type: names[typ], ID: id})
 		}

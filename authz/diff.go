@@ -60,12 +60,12 @@ type DiffSchemaRequest struct {
 // Diff compares r.Source with the tenant's schema at a view that satisfies r.Consistency.
 func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, error) {
 	tn := s.tenant
-	v, err := tn.view(ctx, r.Consistency)
+	view, err := tn.view(ctx, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
 
-	constraints, err := constraintChangeAt(v, r.Constraints)
+	constraints, err := constraintChangeAt(view, r.Constraints)
 	if err != nil {
 		return nil, err
 	}
@@ -76,16 +76,16 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	defer compiled.release()
 
 	next := compiled.graph
-	d := &SchemaDiff{Warnings: compiled.warnings, Token: tn.log.token(v)}
-	d.Constraints = constraint.Compare(constraints.old, constraints.next, compiled.results)
+	diff := &SchemaDiff{Warnings: compiled.warnings, Token: tn.log.token(view)}
+	diff.Constraints = constraint.Compare(constraints.old, constraints.next, compiled.results)
 
 	// A tenant without a schema is compared as if its schema were empty.
 	old := &schema.Schema{}
 	var current *graph.Graph
 	change := &schemaChange{}
-	_, _, d.HasSchema = v.Record(store.SchemaRecord)
-	if d.HasSchema {
-		current, _, err = tn.graphOf(ctx, v)
+	_, _, diff.HasSchema = view.Record(store.SchemaRecord)
+	if diff.HasSchema {
+		current, _, err = tn.graphOf(ctx, view)
 		if err != nil {
 			return nil, err
 		}
@@ -96,11 +96,11 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 		}
 	}
 
-	for range v.Shapes() {
-		d.HasTuples = true
+	for range view.Shapes() {
+		diff.HasTuples = true
 		break
 	}
-	d.Rejection, err = s.rejection(ctx, v, &r, compiled, constraints)
+	diff.Rejection, err = s.rejection(ctx, view, &r, compiled, constraints)
 	if err != nil {
 		return nil, err
 	}
@@ -115,24 +115,24 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 		return nil, err
 	}
 
-	d.Orphans, _, err = change.orphans(ctx, t, v, now.Watermark.Time)
+	diff.Orphans, _, err = change.orphans(ctx, t, view, now.Watermark.Time)
 	if err != nil {
 		return nil, err
 	}
-	if d.Rejection == nil && len(d.Orphans) > 0 {
-		d.Rejection = orphansError(ctx, d.Orphans)
+	if diff.Rejection == nil && len(diff.Orphans) > 0 {
+		diff.Rejection = orphansError(ctx, diff.Orphans)
 	}
 
-	d.Changes, err = schema.Diff(func() error { return t.Pause(ctx) }, old, next.Schema())
+	diff.Changes, err = schema.Diff(func() error { return t.Pause(ctx) }, old, next.Schema())
 	if err != nil {
 		return nil, contextError(err)
 	}
-	d.Effects = schema.Summarize(old, next.Schema(), d.Changes)
+	diff.Effects = schema.Summarize(old, next.Schema(), diff.Changes)
 	var text strings.Builder
-	if err := schema.WriteChanges(&text, d.Changes); err != nil {
+	if err := schema.WriteChanges(&text, diff.Changes); err != nil {
 		return nil, internal(err)
 	}
-	d.Text = text.String()
+	diff.Text = text.String()
 
 	// A tenant without a schema has no tuples, so nobody's access changes.
 	if r.ImpactTimeout > 0 && current != nil {
@@ -140,12 +140,12 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 		if err != nil {
 			return nil, err
 		}
-		d.Impact, err = tn.compare(ctx, v, t, r.ImpactTimeout, impact.Query{Old: current, New: next, Changes: d.Changes, Relation: private})
+		diff.Impact, err = tn.compare(ctx, view, t, r.ImpactTimeout, impact.Query{Old: current, New: next, Changes: diff.Changes, Relation: private})
 		if err != nil {
 			return nil, err
 		}
 	}
-	return d, nil
+	return diff, nil
 }
 
 // rejection predicts whether writing the new schema would be rejected for a reason other than stored tuples,

@@ -193,15 +193,15 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 		return nil, NotServedByEdge("this edge copies only some permissions, so it cannot tell what else a remedy would change")
 	}
 
-	v, g, err := tn.viewAndGraph(ctx, r.Consistency)
+	view, g, err := tn.viewAndGraph(ctx, r.Consistency)
 	if err == nil && r.Model.ID != "" {
-		g, _, err = tn.modelGraph(ctx, v, r.Model.ID)
+		g, _, err = tn.modelGraph(ctx, view, r.Model.ID)
 	}
 	if err == nil {
-		err = r.ContextualRelations.verify(g, v, r.Subject)
+		err = r.ContextualRelations.verify(g, view, r.Subject)
 	}
 	if err == nil {
-		err = tn.gaps(v, r.Consistency.Mode).requireUnaffected(g, r.Object.Type, r.Permission)
+		err = tn.gaps(view, r.Consistency.Mode).requireUnaffected(g, r.Object.Type, r.Permission)
 	}
 	if err != nil {
 		return nil, err
@@ -226,7 +226,7 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 		Scheduler:  t,
 	}
 
-	why, err := reason.Explain(ctx, g, v, &q)
+	why, err := reason.Explain(ctx, g, view, &q)
 	// A failed check can still be explained if it has a root step. Its error is reported below.
 	if why.Root == nil {
 		return nil, queryErrorFor(ctx, err)
@@ -236,18 +236,18 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 		// IDs that look unknown here may occur in tuples that this edge does not replicate.
 		why.Unknown = nil
 	}
-	if err := why.FindAllAccess(ctx, g, v, &q); err != nil {
+	if err := why.FindAllAccess(ctx, g, view, &q); err != nil {
 		return nil, queryErrorFor(ctx, err)
 	}
 	if r.IncludeRemedies {
-		if err := why.FindRemedies(ctx, g, v, &q); err != nil {
+		if err := why.FindRemedies(ctx, g, view, &q); err != nil {
 			return nil, queryErrorFor(ctx, err)
 		}
 	}
 
-	out := &ExplainResult{CheckResult: CheckResult{Token: tn.log.token(v), Revision: v.Revision(), Time: now}, Why: why}
+	out := &ExplainResult{CheckResult: CheckResult{Token: tn.log.token(view), Revision: view.Revision(), Time: now}, Why: why}
 	if r.IncludeOrigins {
-		if err := tn.addOrigins(ctx, v, t, out); err != nil {
+		if err := tn.addOrigins(ctx, view, t, out); err != nil {
 			return nil, err
 		}
 	}

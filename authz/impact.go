@@ -56,11 +56,11 @@ type WritePreview struct {
 // PreviewWrite validates the updates as Write does, and reports who would gain or lose access if they were
 // applied to the latest view. It writes nothing. The limit argument bounds the duration of the analysis.
 func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time.Duration) (*WritePreview, error) {
-	v, g, err := tn.viewAndGraph(ctx, Consistency{Mode: Latest})
+	view, g, err := tn.viewAndGraph(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
 	}
-	if err := tn.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil {
+	if err := tn.checkUpdatesAt(ctx, view, g, r.Updates, r.AllowOlderModels); err != nil {
 		return nil, err
 	}
 
@@ -68,14 +68,14 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	for i, u := range r.Updates {
 		changes[i] = changeOf(u)
 	}
-	steps, err := tn.findOlderSteps(ctx, v, g, changes)
+	steps, err := tn.findOlderSteps(ctx, view, g, changes)
 	if err != nil {
 		return nil, err
 	}
 
-	out := &WritePreview{Token: tn.log.token(v)}
-	q := impact.Query{Old: g, New: g}
-	q.Relation, err = privateMember(r.PrivatePermission, g)
+	out := &WritePreview{Token: tn.log.token(view)}
+	query := impact.Query{Old: g, New: g}
+	query.Relation, err = privateMember(r.PrivatePermission, g)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	// Express the updates as overrides, so that they can be evaluated without being written.
 	for i, u := range r.Updates {
 		override := graph.Override{Tuple: u.Tuple, Effect: graph.EffectWrite}
-		switch _, exists := liveTuple(v, override.Key(), now); {
+		switch _, exists := liveTuple(view, override.Key(), now); {
 		case u.Op == Replace:
 			return nil, &Error{
 				Reason:  apierr.InvalidField,
@@ -104,18 +104,18 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 		}
 
 		switch {
-		case !isOpenFGAStore(v) || checkUpdate(g, &u) == nil:
-			q.Tuples = append(q.Tuples, override)
+		case !isOpenFGAStore(view) || checkUpdate(g, &u) == nil:
+			query.Tuples = append(query.Tuples, override)
 		case checkUpdate(g, &Update{Op: Delete, Tuple: u.Tuple}) == nil:
 			// The newest model ignores this tuple. But writing it would overwrite a stored tuple with the
 			// same key, so treat it as a deletion.
-			q.Tuples = append(q.Tuples, graph.Hide(override.Key()))
+			query.Tuples = append(query.Tuples, graph.Hide(override.Key()))
 		}
 
 		if u.Op != Delete {
-			out.addUnknown(ctx, v, override.Key())
+			out.addUnknown(ctx, view, override.Key())
 		}
-		if impact.IsNoop(v, override, now) {
+		if impact.IsNoop(view, override, now) {
 			out.Unchanged = append(out.Unchanged, i)
 		} else if u.Op == Delete && steps.step(g, changes[i]) == schema.StepGrant {
 			out.LiftedBans = append(out.LiftedBans, i)
@@ -124,17 +124,17 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
-	if err := requireConstraints(ctx, t, v, r.Updates); err != nil {
+	if err := requireConstraints(ctx, t, view, r.Updates); err != nil {
 		return nil, err
 	}
 
-	kept, err := reason.FindKept(ctx, g, v, graph.Query{Overrides: q.Tuples, Now: now, Limits: tn.service.opts.Limits, Scheduler: t})
+	kept, err := reason.FindKept(ctx, g, view, graph.Query{Overrides: query.Tuples, Now: now, Limits: tn.service.opts.Limits, Scheduler: t})
 	if err != nil {
 		return nil, queryErrorFor(ctx, err)
 	}
 	out.Kept = kept
 
-	out.Impact, err = tn.compare(ctx, v, t, limit, q)
+	out.Impact, err = tn.compare(ctx, view, t, limit, query)
 	if err != nil {
 		return nil, err
 	}

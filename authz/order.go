@@ -84,19 +84,19 @@ type OrderedUpdate struct {
 
 // OrderUpdates validates the updates and orders them, at the latest view. It writes nothing.
 func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, error) {
-	v, err := tn.view(ctx, Consistency{Mode: Latest})
+	view, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
 	}
-	stored := storedRelations(v)
+	stored := storedRelations(view)
 	order := &Order{IsTenantEmpty: len(stored) == 0}
 
 	// Use the schema that will be in effect when the updates are written.
 	var g *graph.Graph
 	if r.Schema == "" {
-		g, _, err = tn.graphOf(ctx, v)
+		g, _, err = tn.graphOf(ctx, view)
 	} else {
-		if err := PrivilegesOf(ctx).requireIn(v.Tenant(), ScopeSchema, "ordering updates for a new schema"); err != nil {
+		if err := PrivilegesOf(ctx).requireIn(view.Tenant(), ScopeSchema, "ordering updates for a new schema"); err != nil {
 			return nil, err
 		}
 		var next *candidateSchema
@@ -107,7 +107,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		defer next.release()
 		g = next.graph
 		if len(stored) > 0 {
-			order.SchemaChanges, err = tn.changedParts(ctx, v, g)
+			order.SchemaChanges, err = tn.changedParts(ctx, view, g)
 		}
 	}
 	if err == nil {
@@ -116,7 +116,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
-	check, err := tn.updateCheck(ctx, v, g, r.Updates, r.AllowOlderModels)
+	check, err := tn.updateCheck(ctx, view, g, r.Updates, r.AllowOlderModels)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +131,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	now := reading.Time()
 
 	// Validate each update, and find out what it would overwrite.
-	single := v.SingleRelations()
+	single := view.SingleRelations()
 	for i, u := range r.Updates {
 		if err := t.yield(ctx); err != nil {
 			return nil, err
@@ -149,13 +149,13 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		}
 
 		changes[i] = changeOf(u)
-		o := OrderedUpdate{IsSingle: single.Has(u.Tuple.Object.Type, u.Tuple.Relation)}
+		ordered := OrderedUpdate{IsSingle: single.Has(u.Tuple.Object.Type, u.Tuple.Relation)}
 		if isConditional, isStored := stored[changes[i]]; isStored && u.Op == Touch {
-			old, exists := liveTuple(v, u.Tuple.Key(), now)
-			o.Replaces = exists && old != u.Tuple
-			o.RelationMayReplace = isConditional || u.Tuple.IsConditional()
+			old, exists := liveTuple(view, u.Tuple.Key(), now)
+			ordered.Replaces = exists && old != u.Tuple
+			ordered.RelationMayReplace = isConditional || u.Tuple.IsConditional()
 		}
-		order.Updates = append(order.Updates, o)
+		order.Updates = append(order.Updates, ordered)
 	}
 	order.Unsafe, err = schema.Pauser(t.pauser(ctx)).UnsafeRelations(g.Dependencies(), changes, r.Schema != "" && len(stored) == 0)
 	if err != nil {
@@ -165,7 +165,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	t.release()
 
 	// Assign the steps, taking older OpenFGA models into account.
-	steps, err := tn.findOlderSteps(ctx, v, g, changes)
+	steps, err := tn.findOlderSteps(ctx, view, g, changes)
 	if err != nil {
 		return nil, err
 	}

@@ -140,8 +140,8 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 		types:       typesKey(stream.types),
 	}
 
-	f := reg.feeds[key]
-	if f == nil {
+	feed := reg.feeds[key]
+	if feed == nil {
 		owner := work.Tenant(stream.tenant.name.stored)
 		if rejection, ok := errors.AsType[*work.BudgetError](reg.feeding.Take(owner, 1)); ok {
 			e := BudgetError(apierr.Overloaded, rejection)
@@ -154,29 +154,29 @@ func (reg *replicas) subscribe(stream *ReplicaStream) error {
 		task := new(work.Task)
 		task.Init(stream.tenant.service.scheduler, work.TaskConfig{Owner: owner})
 		ctx, stop := context.WithCancel(work.With(context.Background(), task))
-		f = &replicaFeed{
+		feed = &replicaFeed{
 			tenant: stream.tenant,
 			key:    key,
 			types:  stream.types,
 			stop:   stop,
 			until:  stream.tenant.log.Store().Revision(),
 		}
-		reg.feeds[key] = f
+		reg.feeds[key] = feed
 
 		go func() {
-			err := f.run(ctx)
+			err := feed.run(ctx)
 			reg.feeding.Release(owner, 1)
 			reg.mu.Lock()
 			defer reg.mu.Unlock()
-			if reg.feeds[key] == f {
+			if reg.feeds[key] == feed {
 				delete(reg.feeds, key)
 			}
-			f.publish(nil, err)
+			feed.publish(nil, err)
 		}()
 	}
 
-	f.replicas++
-	stream.feed = f
+	feed.replicas++
+	stream.feed = feed
 	return nil
 }
 

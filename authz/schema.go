@@ -64,7 +64,7 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 		}
 
 		seen := tn.log.Store().Revision()
-		c, err := s.command(ctx, by, &r, next)
+		command, err := s.command(ctx, by, &r, next)
 		if errors.Is(err, errDeletedExpired) {
 			raced = true
 			continue
@@ -80,7 +80,7 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 			return "", nil, err
 		}
 
-		out, err := tn.log.replicate(ctx, c)
+		out, err := tn.log.replicate(ctx, command)
 		if err != nil {
 			e := proposeError(err)
 			if e.Reason == apierr.RequestTooLarge {
@@ -92,8 +92,8 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 		isOutdated := out.Code == store.CodeSchemaChanged || out.Code == store.CodePrecondition || out.Code == store.CodeTenantIncarnation
 		switch {
 		case out.Code == store.OK:
-			return tn.log.tokenAt(c.Incarnation, out.Revision), warnings, nil
-		case out.Code == store.CodePrecondition && !isRace(out, &c) && r.IfUnchangedSince != "":
+			return tn.log.tokenAt(command.Incarnation, out.Revision), warnings, nil
+		case out.Code == store.CodePrecondition && !isRace(out, &command) && r.IfUnchangedSince != "":
 			return "", nil, &Error{
 				Reason:  apierr.VersionConflict,
 				Detail:  apierr.ResourceType("schema"),
@@ -102,14 +102,14 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 				Message: "the schema has changed since: " + out.Detail,
 				Fix:     "read it again and merge your changes",
 			}
-		case !isRace(out, &c) && !isOutdated:
-			return "", nil, outcomeError(out, &c)
+		case !isRace(out, &command) && !isOutdated:
+			return "", nil, outcomeError(out, &command)
 		}
 
 		if err := tn.log.Wait(ctx, out.Revision); err != nil {
 			return "", nil, nodeError(err)
 		}
-		raced = isRace(out, &c)
+		raced = isRace(out, &command)
 	}
 
 	e := schemaBusy()
@@ -181,7 +181,7 @@ var errDeletedExpired = errors.New("expired tuples were deleted")
 // command fails if a tuple that the new schema does not allow is written in the meantime.
 func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, next *nextSchema) (store.Command, error) {
 	tn := s.tenant
-	c := store.Command{Kind: store.KindWrite, Tenant: tn.name.stored, Actor: by.Name, Address: by.Address, Reason: by.Reason}
+	command := store.Command{Kind: store.KindWrite, Tenant: tn.name.stored, Actor: by.Name, Address: by.Address, Reason: by.Reason}
 
 	// Wait for the token before taking the view, so that the view is not older than the precondition.
 	var since uint64
@@ -189,78 +189,78 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 		var err error
 		since, err = tn.revisionOfToken(ctx, r.IfUnchangedSince, "if_unchanged_since")
 		if err != nil {
-			return c, err
+			return command, err
 		}
 	}
 
-	v, err := tn.latestView()
+	view, err := tn.latestView()
 	if err != nil {
-		return c, err
+		return command, err
 	}
 	if r.IfUnchangedSince == "" {
-		since = v.Revision()
+		since = view.Revision()
 	}
 
-	if rejection := rejectForOpenFGAStore(v, r.Source, r.Constraints); rejection != nil {
-		return c, rejection
+	if rejection := rejectForOpenFGAStore(view, r.Source, r.Constraints); rejection != nil {
+		return command, rejection
 	}
-	constraints, err := permittedConstraintChangeAt(ctx, v, r.Constraints)
+	constraints, err := permittedConstraintChangeAt(ctx, view, r.Constraints)
 	if err == nil {
 		err = next.prove(ctx, constraints.next)
 	}
 	if err != nil {
-		return c, err
+		return command, err
 	}
 
-	c.Records, err = s.records(ctx, v, by, r.Source, constraints)
+	command.Records, err = s.records(ctx, view, by, r.Source, constraints)
 	if err != nil {
-		return c, err
+		return command, err
 	}
-	c.CompiledSize = next.compiled.graph.Size()
-	c.Incarnation = v.Incarnation()
+	command.CompiledSize = next.compiled.graph.Size()
+	command.Incarnation = view.Incarnation()
 
-	_, _, written := v.Record(store.SchemaRecord)
+	_, _, written := view.Record(store.SchemaRecord)
 	// Always add a precondition when writing a tenant's first schema, so that concurrent writers do not
 	// overwrite each other.
 	if !written || r.IfUnchangedSince != "" {
-		c.Preconditions = []store.Precondition{{Kind: store.PreRecordUnchanged, Record: store.SchemaRecord, Since: since}}
+		command.Preconditions = []store.Precondition{{Kind: store.PreRecordUnchanged, Record: store.SchemaRecord, Since: since}}
 	}
 	if !written {
-		return c, nil
+		return command, nil
 	}
 
-	old, rev, err := tn.graphOf(ctx, v)
+	old, rev, err := tn.graphOf(ctx, view)
 	if err != nil {
-		return c, err
+		return command, err
 	}
-	c.SchemaRevision = rev
+	command.SchemaRevision = rev
 	if rev > since {
 		// The schema has changed since the caller's token, so the precondition will fail. Skip the search for
 		// orphans, whose error would hide that failure.
-		return c, nil
+		return command, nil
 	}
 
-	if err := tn.requireSyncsFit(ctx, v, old, next.compiled.graph); err != nil {
-		return c, err
+	if err := tn.requireSyncsFit(ctx, view, old, next.compiled.graph); err != nil {
+		return command, err
 	}
-	c.SyncsCheckedAt = v.Revision()
+	command.SyncsCheckedAt = view.Revision()
 
 	change, err := s.changeOf(ctx, old, next.compiled.graph, r.AllowUnusedValues)
 	if err != nil {
-		return c, err
+		return command, err
 	}
-	change.require(&c, v.Revision())
-	hadExpired, err := s.clearOrphans(ctx, by, v, change)
+	change.require(&command, view.Revision())
+	hadExpired, err := s.clearOrphans(ctx, by, view, change)
 	if err == nil && hadExpired {
 		err = errDeletedExpired
 	}
 	if err != nil {
-		return c, err
+		return command, err
 	}
 
-	single, err := tn.requireSingle(ctx, v, constraints)
-	c.Preconditions = append(c.Preconditions, single...)
-	return c, err
+	single, err := tn.requireSingle(ctx, view, constraints)
+	command.Preconditions = append(command.Preconditions, single...)
+	return command, err
 }
 
 // A SchemaText is a schema as it was written.

@@ -122,17 +122,17 @@ func (tn *Tenant) graphOfText(ctx context.Context, v store.View, source []byte) 
 }
 
 // awaitGraph compiles source for graphOfText, or joins the compilation that is running.
-func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (*graph.Graph, error) {
+func (tn *Tenant) awaitGraph(ctx context.Context, view store.View, source []byte) (*graph.Graph, error) {
 	// The compilation may outlive the request. It uses a copy of *tn, so that tn does not escape to the heap
 	// on every check.
 	tenant := *tn
 
 	var key textKey
-	origin := schemaOrigin{tenant: tenantIDOf(v)}
-	reserved := tn.service.reservedTenant(v.Tenant())
+	origin := schemaOrigin{tenant: tenantIDOf(view)}
+	reserved := tn.service.reservedTenant(view.Tenant())
 	if reserved != nil {
 		key.record = recordID(source)
-		_, origin.reservedRevision, _ = v.Record(store.SchemaRecord)
+		_, origin.reservedRevision, _ = view.Record(store.SchemaRecord)
 	} else {
 		key.digest = sha256.Sum256(source)
 	}
@@ -153,7 +153,7 @@ func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (
 		// The compilation serves all requests of the tenant, so it has its own task and no deadline.
 		var t work.Task
 		ctx := work.With(context.Background(), &t)
-		t.Init(tenant.service.scheduler, work.TaskConfig{Owner: work.Tenant(v.Tenant()), IsUrgent: isCurrent})
+		t.Init(tenant.service.scheduler, work.TaskConfig{Owner: work.Tenant(view.Tenant()), IsUrgent: isCurrent})
 		t.Begin(ctx)
 		defer t.End()
 
@@ -170,9 +170,9 @@ func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (
 		}
 
 		if reserved != nil {
-			return reserved.compile(v, pause)
+			return reserved.compile(view, pause)
 		}
-		g, err := tenant.service.compiler.stored(ctx, v, source, pause)
+		g, err := tenant.service.compiler.stored(ctx, view, source, pause)
 		return g, len(source), err
 	})
 
@@ -187,10 +187,10 @@ func (tn *Tenant) awaitGraph(ctx context.Context, v store.View, source []byte) (
 		// The cluster may still be able to compile the schema, because it may run a later version or have
 		// more memory.
 		e := NotServedByEdge("this edge cannot compile the schema")
-		e.Err = fmt.Errorf("compile a schema at revision %d: %w", v.Revision(), err)
+		e.Err = fmt.Errorf("compile a schema at revision %d: %w", view.Revision(), err)
 		return nil, e
 	}
-	return nil, internal(fmt.Errorf("compile a schema at revision %d: %w", v.Revision(), err))
+	return nil, internal(fmt.Errorf("compile a schema at revision %d: %w", view.Revision(), err))
 }
 
 // errUnawaited aborts the compilation of an older schema when no request is waiting for it anymore.

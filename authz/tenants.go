@@ -138,22 +138,22 @@ func (tn *Tenant) Load(ctx context.Context, by Caller, source string, constraint
 		return false, err
 	}
 
-	v, err := tn.latestView()
+	view, err := tn.latestView()
 	if err != nil {
 		return false, err
 	}
-	if _, _, written := v.Record(store.SchemaRecord); written || isOpenFGAStore(v) {
+	if _, _, written := view.Record(store.SchemaRecord); written || isOpenFGAStore(view) {
 		return false, nil
 	}
 
-	records, err := tn.Schemas().records(ctx, v, by, source, change)
+	records, err := tn.Schemas().records(ctx, view, by, source, change)
 	if err != nil {
 		return false, err
 	}
 	c := store.Command{
 		Kind:        store.KindWrite,
 		Tenant:      tn.name.stored,
-		Incarnation: v.Incarnation(),
+		Incarnation: view.Incarnation(),
 		Actor:       by.Name,
 		Address:     by.Address,
 		Reason:      by.Reason,
@@ -162,7 +162,7 @@ func (tn *Tenant) Load(ctx context.Context, by Caller, source string, constraint
 		// Without a value, this precondition requires that the record does not exist.
 		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: store.SchemaRecord}},
 	}
-	if err := requireWriter(v, &c, ""); err != nil {
+	if err := requireWriter(view, &c, ""); err != nil {
 		return false, err
 	}
 

@@ -98,8 +98,8 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 		return nil, err
 	}
 
-	w := &Watch{tenant: &tn, types: r.Types, filter: r.Filter, anyOf: r.AnyOf}
-	w.history = historyOf(tn.log.Source)
+	watch := &Watch{tenant: &tn, types: r.Types, filter: r.Filter, anyOf: r.AnyOf}
+	watch.history = historyOf(tn.log.Source)
 	if r.StartToken == "" {
 		v, err := tn.view(ctx, Consistency{})
 		if err == nil && r.RequireKnownNames && tn.checkWatchNames(ctx, v, &r) != nil {
@@ -111,29 +111,29 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 		if err != nil {
 			return nil, err
 		}
-		w.deliveredRevision = v.Revision()
-		w.incarnation = v.Incarnation()
+		watch.deliveredRevision = v.Revision()
+		watch.incarnation = v.Incarnation()
 	} else {
-		w.deliveredRevision, err = tn.revisionOfToken(ctx, r.StartToken, "from")
+		watch.deliveredRevision, err = tn.revisionOfToken(ctx, r.StartToken, "from")
 		if err != nil {
 			return nil, err
 		}
 
 		// The token has just been validated.
 		p, _ := consistencytoken.Parse(r.StartToken)
-		w.history, w.incarnation = historyOf(tn.log.Source), p.Tenant
-		// A recovery may have discarded the revision between validating the token and reading w.history.
+		watch.history, watch.incarnation = historyOf(tn.log.Source), p.Tenant
+		// A recovery may have discarded the revision between validating the token and reading watch.history.
 		if !tn.log.Store().Contains(p.Cluster, p.Incarnation, p.Revision) {
 			return nil, oldIncarnation("from", r.StartToken)
 		}
 		tn.chargeRequest(ctx)
 	}
-	w.readRevision = w.deliveredRevision
+	watch.readRevision = watch.deliveredRevision
 
 	if len(r.AnyOf) > 0 {
-		ev, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
+		ev, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: watch.Token()})
 		if hasReason(err, apierr.ConsistencyTokenExpired) {
-			ev, err = tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: AtLeast, Token: w.Token()})
+			ev, err = tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: AtLeast, Token: watch.Token()})
 		}
 		if err != nil {
 			return nil, err
@@ -144,7 +144,7 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 			}
 		}
 	}
-	return w, nil
+	return watch, nil
 }
 
 // checkWatchNames returns an error if r selects changes by a name that the schema in v does not define. Such a

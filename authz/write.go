@@ -235,12 +235,12 @@ func (tn *Tenant) writeCommand(ctx context.Context, by Caller, r WriteRequest) (
 	return tn.writeCommandAt(ctx, v, by, r)
 }
 
-// writeCommandAt is like writeCommand, but validates r against the schema of the view v.
-func (tn *Tenant) writeCommandAt(ctx context.Context, v store.View, by Caller, r WriteRequest) (c store.Command, err error) {
-	c = store.Command{
+// writeCommandAt is like writeCommand, but validates r against the schema of the view view.
+func (tn *Tenant) writeCommandAt(ctx context.Context, view store.View, by Caller, r WriteRequest) (command store.Command, err error) {
+	command = store.Command{
 		Kind:        store.KindWrite,
 		Tenant:      tn.name.stored,
-		Incarnation: v.Incarnation(),
+		Incarnation: view.Incarnation(),
 		Actor:       by.Name,
 		Address:     by.Address,
 		Reason:      by.Reason,
@@ -250,48 +250,48 @@ func (tn *Tenant) writeCommandAt(ctx context.Context, v store.View, by Caller, r
 
 	// Fill in the whole command before validating it. If validation fails, earlierOutcome needs the complete
 	// command to recognize a retry.
-	c.Preconditions, err = convertPreconditions(r.Preconditions)
+	command.Preconditions, err = convertPreconditions(r.Preconditions)
 	if err != nil {
-		return c, err
+		return command, err
 	}
-	c.Preconditions = append(c.Preconditions, r.storePreconditions...)
+	command.Preconditions = append(command.Preconditions, r.storePreconditions...)
 	if r.Metadata != "" {
-		c.Records = []store.RecordUpdate{{Key: store.MetadataRecord, Value: []byte(r.Metadata)}}
+		command.Records = []store.RecordUpdate{{Key: store.MetadataRecord, Value: []byte(r.Metadata)}}
 	}
 
 	// Deletions are allowed even if the tenant is over its quota. Classify the write before adding the fence
 	// record. That record would count as new data, and would block a sync's deletions.
-	isFencedDeletion := r.SyncFence.Name != "" && !c.AddsData()
+	isFencedDeletion := r.SyncFence.Name != "" && !command.AddsData()
 	if r.SyncFence.Name != "" {
-		r.SyncFence.addTo(&c)
+		r.SyncFence.addTo(&command)
 	}
 
 	tn.chargeRequest(ctx)
-	g, rev, err := tn.graphOf(ctx, v)
+	g, rev, err := tn.graphOf(ctx, view)
 	if err == nil {
 		err = prepareDependencies(ctx, tn.service.scheduler, g)
 	}
 	if err != nil {
-		return c, err
+		return command, err
 	}
-	c.SchemaRevision = rev
-	c.Revokes = isFencedDeletion || onlyRevokes(g, v, r.Updates)
+	command.SchemaRevision = rev
+	command.Revokes = isFencedDeletion || onlyRevokes(g, view, r.Updates)
 
 	if err := tn.validatePreconditions(ctx, g, r.Preconditions); err != nil {
-		return c, err
+		return command, err
 	}
-	if err := tn.checkUpdatesAt(ctx, v, g, r.Updates, r.AllowOlderModels); err != nil {
-		return c, err
+	if err := tn.checkUpdatesAt(ctx, view, g, r.Updates, r.AllowOlderModels); err != nil {
+		return command, err
 	}
 
-	if tenantname.Name(tn.name.stored).IsRestoring() && isOpenFGAStore(v) {
-		c.Records = append(c.Records, copiedShapeRecords(v, r.Updates)...)
+	if tenantname.Name(tn.name.stored).IsRestoring() && isOpenFGAStore(view) {
+		command.Records = append(command.Records, copiedShapeRecords(view, r.Updates)...)
 	}
-	err = requireWriter(v, &c, r.SyncFence.Name)
+	err = requireWriter(view, &command, r.SyncFence.Name)
 	if err != nil && slices.ContainsFunc(r.Updates, func(u Update) bool { return u.Op == Delete }) {
-		err = managersOf(v).withBanLinkWarning(g, err)
+		err = managersOf(view).withBanLinkWarning(g, err)
 	}
-	return c, err
+	return command, err
 }
 
 // updateCheck returns the function that validates each of the updates for v's tenant, whose schema is g.

@@ -47,11 +47,11 @@ func (s *session) round(ctx context.Context) error {
 		return err
 	}
 
-	f := s.follower
+	follower := s.follower
 	r := &round{session: s, start: time.Now(), marks: scope{}, read: scope{}, hasAllMarks: map[tuple.Shape]bool{}, faults: slices.Clone(s.shapeFaults)}
 	r.isWhole = !r.start.Before(s.compareAt)
 	r.isRetry = len(s.stale) > 0 && !r.start.Before(s.retryAt)
-	r.retried = f.badRows.mayHeal()
+	r.retried = follower.badRows.mayHeal()
 	if len(r.retried) > fewRetriedRows && r.start.Before(s.retryRowsAt) {
 		r.retried = nil
 	}
@@ -107,7 +107,7 @@ func (s *session) round(ctx context.Context) error {
 	s.isUndecided = outcome.Token == "" && outcome.Obstacle == ""
 	if h == holdNothing {
 		s.completeAt = clusterStart
-		f.board.setCurrent(r.start)
+		follower.board.setCurrent(r.start)
 	}
 	s.report(ctx, faults)
 	r.publish(faults, len(comparison.Differences))

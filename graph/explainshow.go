@@ -57,50 +57,50 @@ func (x *explainer) atom(a atom, pos position) *Step {
 	}
 
 	p := &x.w.g.programs[a.program]
-	s := &Step{Kind: StepRelation, Object: x.w.object(a.object), Relation: p.name, Text: p.describe()}
+	step := &Step{Kind: StepRelation, Object: x.w.object(a.object), Relation: p.name, Text: p.describe()}
 	if p.source.IsPermission() {
-		s.Kind = StepPermission
+		step.Kind = StepPermission
 	}
 	if p.source.IsHelper() {
-		s = &Step{Kind: StepArrow, Text: s.Text}
+		step = &Step{Kind: StepArrow, Text: step.Text}
 	}
 
 	if x.w.member(a.program, a.object).truth == allowed {
-		s.Kind, s.Outcome = StepMember, OutcomeAllowed
-		return s
+		step.Kind, step.Outcome = StepMember, OutcomeAllowed
+		return step
 	}
 	if !x.w.canGrant(a.program) {
-		return x.unreachable(s)
+		return x.unreachable(step)
 	}
 
 	b := x.decide(a, pos.depth)
-	x.setOutcome(s, b)
+	x.setOutcome(step, b)
 	switch {
 	case !b.isKnown():
-		s.Kind, s.Note = StepSkipped, noteReadLimit
+		step.Kind, step.Note = StepSkipped, noteReadLimit
 	case x.inProgress[a]:
-		s.Kind, s.Note = StepCycle, noteCycle
+		step.Kind, step.Note = StepCycle, noteCycle
 	case x.shown[a]:
-		s.Kind, s.Note = StepSkipped, noteShown
-	case s.Outcome == OutcomeFailed && pos.depth > x.w.limits.Depth:
+		step.Kind, step.Note = StepSkipped, noteShown
+	case step.Outcome == OutcomeFailed && pos.depth > x.w.limits.Depth:
 		// The step exceeded the depth limit, so there is nothing below it to show.
 	case x.isFull(pos):
-		s.Kind, s.Note = StepSkipped, noteFull
+		step.Kind, step.Note = StepSkipped, noteFull
 		x.isTruncated = true
 	case p.source.IsHelper():
 		// A helper program has no name that another step could refer to, so show its arrow in full every
 		// time.
-		x.explain(s, a, position{depth: pos.depth, level: pos.level + 1})
-		if len(s.Children) > 0 {
-			return s.Children[0]
+		x.explain(step, a, position{depth: pos.depth, level: pos.level + 1})
+		if len(step.Children) > 0 {
+			return step.Children[0]
 		}
 	default:
 		x.inProgress[a] = true
-		x.explain(s, a, position{depth: pos.depth, level: pos.level + 1})
+		x.explain(step, a, position{depth: pos.depth, level: pos.level + 1})
 		delete(x.inProgress, a)
 		x.shown[a] = true
 	}
-	return s
+	return step
 }
 
 // explain adds children to s that justify its outcome. s must be the step for the given atom.

@@ -105,11 +105,11 @@ func (w *walk) solverValue(program int32, n store.ObjectID) value {
 // round recomputes one bound of every entry: the upper bound if the argument is true, and the lower bound
 // otherwise. It reports whether any bound changed or any entry was added. If ok is false, the walk must stop.
 func (w *walk) round(high bool) (changed, ok bool) {
-	s, m := w.solver, &w.memo
-	s.high = high
-	before := len(m.entries)
-	for i := range m.entries {
-		m.entries[i].value = value{truth: denied}
+	solver, memo := w.solver, &w.memo
+	solver.high = high
+	before := len(memo.entries)
+	for i := range memo.entries {
+		memo.entries[i].value = value{truth: denied}
 	}
 
 	for rising := true; rising; {
@@ -119,8 +119,8 @@ func (w *walk) round(high bool) (changed, ok bool) {
 			return false, false
 		}
 
-		for i := 0; i < len(m.entries); i++ {
-			e := m.entries[i]
+		for i := 0; i < len(memo.entries); i++ {
+			e := memo.entries[i]
 			w.steps++
 			w.depth = int(e.depth)
 			v := w.eval(w.g.programs[e.program].body, e.object)
@@ -129,25 +129,25 @@ func (w *walk) round(high bool) (changed, ok bool) {
 			}
 			v = or(e.value, v)
 			rising = rising || e.value.risesTo(v)
-			m.entries[i].value = v
+			memo.entries[i].value = v
 		}
 	}
 
-	bounds := s.lows
+	bounds := solver.lows
 	if high {
-		bounds = s.highs
+		bounds = solver.highs
 	}
-	changed = len(m.entries) > before
-	for i := range m.entries {
-		changed = changed || bounds[i].truth != m.entries[i].value.truth
-		bounds[i] = m.entries[i].value
+	changed = len(memo.entries) > before
+	for i := range memo.entries {
+		changed = changed || bounds[i].truth != memo.entries[i].value.truth
+		bounds[i] = memo.entries[i].value
 	}
 
 	// The depth limit may have cut off a new entry before a shorter path reached it. The bounds would then
 	// rest on a failure that no longer occurs, and could alternate forever. So start again with all entries.
-	if m.truncated && len(m.entries) > before {
-		for i := range m.entries {
-			s.lows[i], s.highs[i] = value{truth: denied}, value{truth: allowed}
+	if memo.truncated && len(memo.entries) > before {
+		for i := range memo.entries {
+			solver.lows[i], solver.highs[i] = value{truth: denied}, value{truth: allowed}
 		}
 	}
 	return changed, true

@@ -32,15 +32,15 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 	if err := q.Subject.check("subject"); err != nil {
 		return nil, "", err
 	}
-	l, err := s.list(ctx, call, p, strings.Join([]string{"allowed", q.Subject.String(), q.Permission, q.Kind, q.Within.String()}, " "))
+	list, err := s.list(ctx, call, p, strings.Join([]string{"allowed", q.Subject.String(), q.Permission, q.Kind, q.Within.String()}, " "))
 	if err != nil {
 		return nil, "", err
 	}
-	if err := l.authorizeAllowedQuery(ctx, &q); err != nil {
+	if err := list.authorizeAllowedQuery(ctx, &q); err != nil {
 		return nil, "", err
 	}
 
-	m, err := s.memberships(l.current, q.Subject)
+	m, err := s.memberships(list.current, q.Subject)
 	if err != nil {
 		return nil, "", err
 	}
@@ -48,16 +48,16 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 
 	var page []Resource
 	position := -1
-	for r, err := range l.candidates(ctx, &q) {
+	for r, err := range list.candidates(ctx, &q) {
 		if err != nil {
 			return nil, "", err
 		}
 		position++
-		if position < l.offset {
+		if position < list.offset {
 			continue
 		}
 
-		isAllowed, err := holds(ctx, l.current, identities, q.Permission, r)
+		isAllowed, err := holds(ctx, list.current, identities, q.Permission, r)
 		if err != nil {
 			return nil, "", err
 		}
@@ -66,7 +66,7 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 		}
 
 		// The resource may have been moved since the first page.
-		path, err := pathOf(l.current, r)
+		path, err := pathOf(list.current, r)
 		if err != nil {
 			return nil, "", err
 		}
@@ -74,8 +74,8 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 			continue
 		}
 
-		if len(page) == l.size {
-			return page, l.pageToken(position), nil
+		if len(page) == list.size {
+			return page, list.pageToken(position), nil
 		}
 		page = append(page, r)
 	}

@@ -155,7 +155,7 @@ var parentShape = authz.Shape{Type: resourceType, Relation: parentRelation, Subj
 
 // decide checks a permission along a path, as described at Authorize. It returns the index
 // of the path element on which the caller has the permission, or -1 if the request is denied.
-func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principal, permission string, path []Resource) (grantedAt int, err error) {
+func (s *Service) decide(ctx context.Context, view *authz.ReservedView, caller *Principal, permission string, path []Resource) (grantedAt int, err error) {
 	query := authz.Query{Permission: permission}
 	if len(path) > 0 {
 		query.Object.Type = path[0].Kind
@@ -163,11 +163,11 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 	total := authz.Result{Decision: authz.Denied}
 	defer func() { s.tenant.ObserveCheck(ctx, &query, &total, err) }()
 
-	name, err := s.schemaName(v, permission)
+	name, err := s.schemaName(view, permission)
 	if err != nil {
 		return -1, err
 	}
-	known, err := s.namesAt(v)
+	known, err := s.namesAt(view)
 	if err != nil {
 		return -1, err
 	}
@@ -184,7 +184,7 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 		}
 	}
 
-	if !c.inScope(known.catalog, permission) {
+	if !caller.inScope(known.catalog, permission) {
 		return -1, nil
 	}
 
@@ -192,7 +192,7 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 	// checking it also covers its ancestors.
 	for i, r := range path {
 		o := r.object()
-		found := v.Find(&parentShape, o.ID)
+		found := view.Find(&parentShape, o.ID)
 		// A resource that occurs in no tuple has no bindings.
 		if !found.OccursInTuple() {
 			if !tuple.ValidID(r.ID) {
@@ -201,23 +201,23 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Principa
 			continue
 		}
 
-		parent, hasParent := v.First(&parentShape, found)
+		parent, hasParent := view.First(&parentShape, found)
 		stored := hasParent || r.Kind == OrganizationKind
 		if stored {
-			if err := checkHierarchy(v, path, i, parent); err != nil {
+			if err := checkHierarchy(view, path, i, parent); err != nil {
 				return -1, err
 			}
 		}
 
-		if len(c.revokedIn) > 0 {
-			// Copy v, so that it escapes to the heap only for callers with a revoked login.
-			escaping := *v
-			if revoked, err := c.isRevokedOn(&escaping, path[i:]...); err != nil || revoked {
+		if len(caller.revokedIn) > 0 {
+			// Copy view, so that it escapes to the heap only for callers with a revoked login.
+			escaping := *view
+			if revoked, err := caller.isRevokedOn(&escaping, path[i:]...); err != nil || revoked {
 				return -1, err
 			}
 		}
 
-		a, err := holdsOn(ctx, v, c.identities(), permission, name, o, found)
+		a, err := holdsOn(ctx, view, caller.identities(), permission, name, o, found)
 		total.Reads += a.Reads
 		if err != nil {
 			return -1, err

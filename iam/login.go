@@ -278,20 +278,20 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 		return nil, "", err
 	}
 
-	u, err := c.userOf(federationID, p, claims)
+	user, err := c.userOf(federationID, p, claims)
 	if err != nil {
 		return nil, "", err
 	}
-	if err := c.setMappedGroups(u, mapping, p, claims); err != nil {
+	if err := c.setMappedGroups(user, mapping, p, claims); err != nil {
 		return nil, "", err
 	}
 
 	// Create the login. A login to the web console is short and has no refresh token.
 	now := c.view.Time
 	age := p.maxLoginAge()
-	l := &Login{
+	login := &Login{
 		ID:             credential.NewID(loginPrefix),
-		UserID:         u.ID,
+		UserID:         user.ID,
 		FederationID:   federationID,
 		Issuer:         p.Issuer,
 		ClientID:       p.clientOf(claims),
@@ -301,35 +301,35 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 		UserAgent:      shortText(call.UserAgent, maxUserAgent),
 		CreatedAt:      now,
 		TimeResets:     c.view.TimeResets(),
-		LastRevocation: u.lastRevocation(),
+		LastRevocation: user.lastRevocation(),
 	}
 
 	var token string
 	if call.codeVerifier == "" {
-		token = credential.NewRefreshToken(l.ID)
-		l.Hash = credential.HashRefreshToken(token)
+		token = credential.NewRefreshToken(login.ID)
+		login.Hash = credential.HashRefreshToken(token)
 	} else {
 		age = min(age, consoleLoginAge)
 	}
-	l.ExpiresAt = now + int64(age)
+	login.ExpiresAt = now + int64(age)
 
 	// Store the new login, first evicting the user's oldest logins of the same type if the limit is reached.
-	all, err := loginsAt(c.view, u.ID, c.view.Watermark())
+	all, err := loginsAt(c.view, user.ID, c.view.Watermark())
 	if err != nil {
 		return nil, "", err
 	}
-	c.dropEndedLogins(u.ID, all)
-	all = slices.DeleteFunc(all, func(other *Login) bool { return other.isConsole() != l.isConsole() })
+	c.dropEndedLogins(user.ID, all)
+	all = slices.DeleteFunc(all, func(other *Login) bool { return other.isConsole() != login.isConsole() })
 	for len(all) >= maxLogins {
 		c.dropLogin(all[0])
 		all = all[1:]
 	}
 
-	c.write.Require = append(c.write.Require, c.relationUnmodified(loginsOf(u.ID), holdsRelation))
-	c.put(loginKey(l.ID), l)
-	c.add(l.listEntry())
-	c.expire(loginKey(l.ID), age)
-	return l, token, c.setLoginEvent(call, l)
+	c.write.Require = append(c.write.Require, c.relationUnmodified(loginsOf(user.ID), holdsRelation))
+	c.put(loginKey(login.ID), login)
+	c.add(login.listEntry())
+	c.expire(loginKey(login.ID), age)
+	return login, token, c.setLoginEvent(call, login)
 }
 
 // completeClaims fetches missing claims from the issuer's UserInfo endpoint. It does so only if the sign-in

@@ -40,58 +40,58 @@ type metricSources struct {
 
 // collect reads all counters.
 func (m *metricSources) collect(out chan<- prometheus.Metric) {
-	e := metricWriter{out}
+	writer := metricWriter{out}
 	if m.guard.Meter != nil {
-		e.requests(m.guard.Meter.Stats())
+		writer.requests(m.guard.Meter.Stats())
 	}
 
 	budgets := m.service.Budgets()
 	if queue := m.node.QueueBudget(); queue != nil {
 		budgets = append(budgets, queue)
 	}
-	e.limits(m.guard, budgets)
-	e.heap(m.heap)
+	writer.limits(m.guard, budgets)
+	writer.heap(m.heap)
 
-	e.counter("pemba_requests_with_ignored_fields_total", "JSON requests to the SpiceDB and OpenFGA APIs in which unknown fields were ignored.",
+	writer.counter("pemba_requests_with_ignored_fields_total", "JSON requests to the SpiceDB and OpenFGA APIs in which unknown fields were ignored.",
 		m.guard.RequestsWithIgnoredFields())
-	e.load(m.service.Scheduler().Load())
-	e.decisions(m.service.Checks(), m.server.decisions.Dropped())
+	writer.load(m.service.Scheduler().Load())
+	writer.decisions(m.service.Checks(), m.server.decisions.Dropped())
 	if dropped := m.server.config.Telemetry.DroppedLogLines; dropped != nil {
-		e.counter("pemba_log_dropped_total", "Log lines dropped because standard error was too slow or could not be written.", dropped())
+		writer.counter("pemba_log_dropped_total", "Log lines dropped because standard error was too slow or could not be written.", dropped())
 	}
 
-	e.replicas(m.service.Replicas())
-	e.foreignTokens(m.service.ForeignTokens())
-	e.node(m.node.Health(), m.service.Serving(), m.server.config.Version)
-	e.problems(m.problemFinder.problems(context.Background(), m.node.Nodes(context.Background())))
-	m.node.collect(e)
+	writer.replicas(m.service.Replicas())
+	writer.foreignTokens(m.service.ForeignTokens())
+	writer.node(m.node.Health(), m.service.Serving(), m.server.config.Version)
+	writer.problems(m.problemFinder.problems(context.Background(), m.node.Nodes(context.Background())))
+	m.node.collect(writer)
 
-	e.audit(m.node.AuditShortfalls())
-	e.syncs(m.service.OldestSyncs(context.Background()))
-	e.store(m.node.Stats())
-	e.cache(m.checker.Stats())
+	writer.audit(m.node.AuditShortfalls())
+	writer.syncs(m.service.OldestSyncs(context.Background()))
+	writer.store(m.node.Stats())
+	writer.cache(m.checker.Stats())
 	if text := m.node.BackupRecord(); text != nil {
-		e.backups(backup.ParseState(text))
+		writer.backups(backup.ParseState(text))
 	}
 
 	m.iamLayer.credentials.tokens.Collect(out)
 	m.iamLayer.credentials.authentications.Collect(out)
 
 	if m.server.tls != nil {
-		e.certificates("client", m.server.tls.current().certificates)
-		e.reloadFailed("client_tls", m.server.tls.failed.Load())
+		writer.certificates("client", m.server.tls.current().certificates)
+		writer.reloadFailed("client_tls", m.server.tls.failed.Load())
 	}
 	if m.server.nodeTLS != nil {
-		e.certificates("node", m.server.nodeTLS.current().certificates)
-		e.reloadFailed("node_tls", m.server.nodeTLS.failed.Load())
+		writer.certificates("node", m.server.nodeTLS.current().certificates)
+		writer.reloadFailed("node_tls", m.server.nodeTLS.failed.Load())
 	}
 	if certificates := m.server.followCertificates.Load(); certificates != nil {
-		e.certificates("follow", certificates)
+		writer.certificates("follow", certificates)
 	}
 
 	if m.server.callers != nil {
-		e.keys(m.server.callers.table.current())
-		e.reloadFailed("keys", m.server.callers.table.failed.Load())
+		writer.keys(m.server.callers.table.current())
+		writer.reloadFailed("keys", m.server.callers.table.failed.Load())
 	}
 }
 

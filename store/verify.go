@@ -69,12 +69,12 @@ func (v *verifier) versions() error {
 	for ref := v.g.versions.len(); ref > 0; ref-- {
 		ver := v.g.versions.at(ref)
 		meta := v.g.meta(ver)
-		created, d := v.g.log.createdAt(ref), meta.deleted.Load()
-		if (d != 0 && d < created) || max(created, d) > v.st.revision {
-			return fmt.Errorf("tuple version %d lives from %d to %d", ref, created, d)
+		created, deleted := v.g.log.createdAt(ref), meta.deleted.Load()
+		if (deleted != 0 && deleted < created) || max(created, deleted) > v.st.revision {
+			return fmt.Errorf("tuple version %d lives from %d to %d", ref, created, deleted)
 		}
 
-		if block := int(ref / expiryBlock); d == 0 && meta.expires != 0 {
+		if block := int(ref / expiryBlock); deleted == 0 && meta.expires != 0 {
 			if due, ok := v.g.expiries.nextExpired(block, meta.expires); !ok || due != block {
 				return fmt.Errorf("tuple version %d is not found by its expiry", ref)
 			}

@@ -92,21 +92,21 @@ type Server struct {
 }
 
 // New returns a Server. Its health is NOT_SERVING until SetReady(true) is called.
-func New(c Config) *Server {
-	c = c.withDefaults()
-	s := &Server{Config: c, health: health.NewServer(), paths: http.NewServeMux()}
+func New(config Config) *Server {
+	config = config.withDefaults()
+	s := &Server{Config: config, health: health.NewServer(), paths: http.NewServeMux()}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.methods = map[string]*method{}
-	s.pools = newPools(c)
-	s.unauthenticated = newRejectionLog(c.Log, "rejected requests without a valid key")
-	s.overLimit = newRejectionLog(c.Log, "rejected requests above a limit")
-	s.conns = newConnTable(c.MaxConnections, c.TrustedProxies, s.overLimit)
-	if c.MaxTokenBytes > 0 {
+	s.pools = newPools(config)
+	s.unauthenticated = newRejectionLog(config.Log, "rejected requests without a valid key")
+	s.overLimit = newRejectionLog(config.Log, "rejected requests above a limit")
+	s.conns = newConnTable(config.MaxConnections, config.TrustedProxies, s.overLimit)
+	if config.MaxTokenBytes > 0 {
 		// With long headers, an anonymous connection can take about twice as much memory.
 		s.conns.maxAnonymous = max(s.conns.maxAnonymous/2, 2)
 	}
-	s.slowLog = newSlowLog(c.Log, c.SlowRequestThreshold)
-	s.port = newPort(c, s.conns, s.stopping)
+	s.slowLog = newSlowLog(config.Log, config.SlowRequestThreshold)
+	s.port = newPort(config, s.conns, s.stopping)
 
 	// The gRPC server accepts all connections, and s.port hands the HTTP ones to the HTTP server.
 	s.grpc = grpc.NewServer(
@@ -116,7 +116,7 @@ func New(c Config) *Server {
 		grpc.MaxConcurrentStreams(maxConnStreams),
 		grpc.ConnectionTimeout(connectTimeout),
 		// Without MaxConnectionAgeGrace, the streams of an old connection may stay open forever.
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, MaxConnectionAge: c.MaxConnectionAge}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, MaxConnectionAge: config.MaxConnectionAge}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveMinimum, PermitWithoutStream: true}),
 		grpc.WaitForHandlers(true),
 		grpc.NumStreamWorkers(streamWorkers),
@@ -128,11 +128,11 @@ func New(c Config) *Server {
 	s.http = &http.Server{
 		Handler:           s.port.renewHTTP(s.port.rejectGRPC(rejectLongURLs(s.paths))),
 		ReadHeaderTimeout: connectTimeout,
-		ReadTimeout:       c.MaxStall,
-		WriteTimeout:      2 * c.MaxStall, // includes the time to read the body and compute the response
+		ReadTimeout:       config.MaxStall,
+		WriteTimeout:      2 * config.MaxStall, // includes the time to read the body and compute the response
 		IdleTimeout:       keepaliveTime,
-		MaxHeaderBytes:    httpHeaderBytes(c.MaxTokenBytes) - 4<<10, // net/http reads 4 to 8 KiB more
-		ErrorLog:          slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
+		MaxHeaderBytes:    httpHeaderBytes(config.MaxTokenBytes) - 4<<10, // net/http reads 4 to 8 KiB more
+		ErrorLog:          slog.NewLogLogger(config.Log.Handler(), slog.LevelDebug),
 		// The type assertions below cannot fail, because every connection comes from s.port.
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), LocalAddr: c.LocalAddr(), AuthInfo: c.(*conn)})
@@ -146,7 +146,7 @@ func New(c Config) *Server {
 
 	// Set up the parts that every server has: the allowed origins, the health service and the handler for
 	// unknown paths.
-	s.allowOrigins(c.CORSAllowedOrigins)
+	s.allowOrigins(config.CORSAllowedOrigins)
 	healthService := Service{Desc: &healthpb.Health_ServiceDesc, Impl: s.health, Rules: healthRules, Bare: true, MaxRequestBytes: 1 << 10}
 	s.grpc.RegisterService(s.wrapService(healthService), s.health)
 	s.addHealthService("")

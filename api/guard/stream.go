@@ -79,11 +79,11 @@ var errShuttingDown = &authz.Error{Reason: apierr.NodeShuttingDown, Message: "th
 // the client's credentials change. It also aborts a long-lived or interruptible stream when shutdown begins.
 // The watchdog runs on a timer, so it needs no goroutine between checks.
 func (c *call) startWatchdog() (stop func()) {
-	s, m := c.server, c.method
-	interval := m.maxStall / 4
-	needsKey := m.Auth == AuthKey && s.Authenticator != nil
+	server, method := c.server, c.method
+	interval := method.maxStall / 4
+	needsKey := method.Auth == AuthKey && server.Authenticator != nil
 	if needsKey {
-		interval = min(interval, s.Recheck)
+		interval = min(interval, server.Recheck)
 	}
 
 	var (
@@ -111,10 +111,10 @@ func (c *call) startWatchdog() (stop func()) {
 			lastSend = send
 			stalled = 0
 		}
-		if stalled >= m.maxStall {
+		if stalled >= method.maxStall {
 			c.abort(&authz.Error{
 				Reason:  apierr.SlowReader,
-				Message: fmt.Sprintf("the client received nothing for %v", m.maxStall),
+				Message: fmt.Sprintf("the client received nothing for %v", method.maxStall),
 				Fix:     "read faster or request less",
 			})
 		}
@@ -125,13 +125,13 @@ func (c *call) startWatchdog() (stop func()) {
 	})
 
 	ignoreShutdown := func() bool { return false }
-	if m.Kind == KindLongStream || m.Interruptible {
-		ignoreShutdown = context.AfterFunc(s.stopping, func() { c.abort(errShuttingDown) })
+	if method.Kind == KindLongStream || method.Interruptible {
+		ignoreShutdown = context.AfterFunc(server.stopping, func() { c.abort(errShuttingDown) })
 	}
-	s.addReader(c)
+	server.addReader(c)
 
 	return func() {
-		s.readers.Delete(c)
+		server.readers.Delete(c)
 		ignoreShutdown()
 		mu.Lock()
 		defer mu.Unlock()

@@ -54,24 +54,24 @@ func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 		return nil, err
 	}
 
-	var c *core.Principal
+	var principal *core.Principal
 	var groups []*core.Group
 	switch iam := s.interceptor.iam; {
 	case r.GetOrganizationId() != "":
-		c, groups, err = iam.AuthenticateIn(ctx, r.GetOrganizationId(), r.GetIamToken(), signature, consistency)
+		principal, groups, err = iam.AuthenticateIn(ctx, r.GetOrganizationId(), r.GetIamToken(), signature, consistency)
 	case signature != nil:
-		c, err = iam.AuthenticateSignature(ctx, signature, consistency)
+		principal, err = iam.AuthenticateSignature(ctx, signature, consistency)
 	case r.GetApiKey() != "":
-		c, err = iam.AuthenticateAPIKey(ctx, r.GetApiKey(), consistency)
+		principal, err = iam.AuthenticateAPIKey(ctx, r.GetApiKey(), consistency)
 	default:
-		c, err = iam.Authenticate(ctx, r.GetIamToken(), consistency)
+		principal, err = iam.Authenticate(ctx, r.GetIamToken(), consistency)
 	}
 	if err != nil {
 		return nil, accessError(err, consistency)
 	}
 
 	return &pb.AuthenticateResponse{
-		Caller: pbCaller(c),
+		Caller: pbCaller(principal),
 		Groups: mapSlice(groups, func(g *core.Group) *pb.CallerGroup {
 			return &pb.CallerGroup{Id: g.ID, Name: g.Name}
 		}),

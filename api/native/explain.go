@@ -112,7 +112,7 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	if err != nil {
 		return nil, withFieldPrefix("check", err)
 	}
-	e, err := tenant.Explain(ctx, authz.ExplainRequest{
+	explanation, err := tenant.Explain(ctx, authz.ExplainRequest{
 		CheckRequest:            request,
 		IncludeRemedies:         r.GetIncludeRemedies(),
 		IncludeSufficientTuples: r.GetIncludeSufficientTuples(),
@@ -124,45 +124,45 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 		return nil, withFieldRenamed(err, "check.model", "openfga_model_id")
 	}
 
-	e.Why.Root.Cut(maxLevels)
+	explanation.Why.Root.Cut(maxLevels)
 	var text strings.Builder
-	if err := e.Why.WriteText(&text); err != nil {
+	if err := explanation.Why.WriteText(&text); err != nil {
 		return nil, err
 	}
 	reply := &pembav1.ExplainResponse{
-		Result:  newCheckResponse(&e.Result, e.Token, e.Time),
-		Trace:   protoStep(e.Why.Root),
+		Result:  newCheckResponse(&explanation.Result, explanation.Token, explanation.Time),
+		Trace:   protoStep(explanation.Why.Root),
 		Text:    text.String(),
-		Summary: protoSummary(e),
+		Summary: protoSummary(explanation),
 	}
-	for i := range e.Why.Remedies {
-		reply.Remedies = append(reply.Remedies, protoRemedy(&e.Why.Remedies[i]))
+	for i := range explanation.Why.Remedies {
+		reply.Remedies = append(reply.Remedies, protoRemedy(&explanation.Why.Remedies[i]))
 	}
-	reply.RemediesComplete = r.GetIncludeRemedies() && !e.Why.Truncated
-	if !e.AuditStartTime.IsZero() {
-		reply.AuditStartTime = timestamppb.New(e.AuditStartTime)
+	reply.RemediesComplete = r.GetIncludeRemedies() && !explanation.Why.Truncated
+	if !explanation.AuditStartTime.IsZero() {
+		reply.AuditStartTime = timestamppb.New(explanation.AuditStartTime)
 	}
 
 	// If the check has failed, the reply has the explanation and the error, but no decision.
-	if e.Err != nil {
+	if explanation.Err != nil {
 		reply.Result.Decision = pembav1.Decision_DECISION_UNSPECIFIED
-		reply.Error = s.itemError("check", e.Err)
+		reply.Error = s.itemError("check", explanation.Err)
 		return reply, nil
 	}
 
-	if e.IsSufficient {
+	if explanation.IsSufficient {
 		reply.SufficientTuples = &pembav1.SufficientTuples{}
-		for _, t := range e.Sufficient {
+		for _, t := range explanation.Sufficient {
 			reply.SufficientTuples.Tuples = append(reply.SufficientTuples.Tuples, tuplepb.Tuple(t))
 		}
 	}
 
 	// MinInt64 and MaxInt64 mean that the decision's validity period has no start or no end, respectively.
-	if e.Since != math.MinInt64 {
-		reply.ValidStartTime = timestamppb.New(time.Unix(0, e.Since))
+	if explanation.Since != math.MinInt64 {
+		reply.ValidStartTime = timestamppb.New(time.Unix(0, explanation.Since))
 	}
-	if e.Until != math.MaxInt64 {
-		reply.ValidEndTime = timestamppb.New(time.Unix(0, e.Until))
+	if explanation.Until != math.MaxInt64 {
+		reply.ValidEndTime = timestamppb.New(time.Unix(0, explanation.Until))
 	}
 	return reply, nil
 }

@@ -32,27 +32,27 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 	return &fga.WriteResponse{}, withWrittenKey(err, r)
 }
 
-func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.OpenFGAWriteRequest, err *authz.Error) {
-	w.Model = r.GetAuthorizationModelId()
+func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (request authz.OpenFGAWriteRequest, err *authz.Error) {
+	request.Model = r.GetAuthorizationModelId()
 	writes, deletes := r.GetWrites().GetTupleKeys(), r.GetDeletes().GetTupleKeys()
 	switch n := len(writes) + len(deletes); {
 	case r.GetWrites() != nil && len(writes) == 0:
-		return w, Missing("writes.tuple_keys")
+		return request, Missing("writes.tuple_keys")
 	case r.GetDeletes() != nil && len(deletes) == 0:
-		return w, Missing("deletes.tuple_keys")
+		return request, Missing("deletes.tuple_keys")
 	case n == 0:
-		return w, withCode(Missing("writes or deletes"), emptyWrite)
+		return request, withCode(Missing("writes or deletes"), emptyWrite)
 	case n > s.batchLimit:
-		return w, TooMany("the write", n, s.batchLimit)
+		return request, TooMany("the write", n, s.batchLimit)
 	}
 
-	w.IgnoreExisting, err = isIgnored("on_duplicate", r.GetWrites().GetOnDuplicate())
+	request.IgnoreExisting, err = isIgnored("on_duplicate", r.GetWrites().GetOnDuplicate())
 	if err != nil {
-		return w, err
+		return request, err
 	}
-	w.IgnoreMissing, err = isIgnored("on_missing", r.GetDeletes().GetOnMissing())
+	request.IgnoreMissing, err = isIgnored("on_missing", r.GetDeletes().GetOnMissing())
 	if err != nil {
-		return w, err
+		return request, err
 	}
 
 	for i, key := range writes {
@@ -61,9 +61,9 @@ func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.Open
 			err = invalid("user", key.GetUser(), "the tuple is implicit, because a userset always contains itself")
 		}
 		if err != nil {
-			return w, inItem(err, "writes", i)
+			return request, inItem(err, "writes", i)
 		}
-		w.Writes = append(w.Writes, t)
+		request.Writes = append(request.Writes, t)
 	}
 
 	// Deletions are validated less strictly than writes, so that clients can also delete tuples with
@@ -71,11 +71,11 @@ func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (w authz.Open
 	for i, key := range deletes {
 		user, ok := splitUser(key.GetUser())
 		if !ok {
-			return w, inItem(invalid("user", key.GetUser(), userFix), "deletes", i)
+			return request, inItem(invalid("user", key.GetUser(), userFix), "deletes", i)
 		}
-		w.Deletes = append(w.Deletes, tuple.Key{Object: splitObject(key.GetObject()), Relation: key.GetRelation(), Subject: user})
+		request.Deletes = append(request.Deletes, tuple.Key{Object: splitObject(key.GetObject()), Relation: key.GetRelation(), Subject: user})
 	}
-	return w, nil
+	return request, nil
 }
 
 // isIgnored parses the option on_duplicate or on_missing, and reports whether it is "ignore".

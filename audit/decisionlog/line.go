@@ -97,7 +97,7 @@ func Parse(text string) (Line, error) {
 	if err := json.Unmarshal([]byte(text), &f); err != nil {
 		return Line{}, fmt.Errorf("this is not a line of a decision log: %w", err)
 	}
-	l := Line{
+	line := Line{
 		Time:             f.Time,
 		Caller:           f.Caller,
 		Tenant:           f.Tenant,
@@ -114,29 +114,29 @@ func Parse(text string) (Line, error) {
 
 	switch {
 	case f.Dropped > 0:
-		l.Kind = KindDropped
+		line.Kind = KindDropped
 	case tenantname.Name(f.Tenant).IsReserved():
-		l.Kind = KindIAM
-		l.Path = append([]string{f.Object}, f.Ancestors...)
-		l.Subject.Type, l.Subject.ID, _ = strings.Cut(f.Subject, ":")
+		line.Kind = KindIAM
+		line.Path = append([]string{f.Object}, f.Ancestors...)
+		line.Subject.Type, line.Subject.ID, _ = strings.Cut(f.Subject, ":")
 	case f.List != "":
-		l.Kind = KindList
+		line.Kind = KindList
 		// A list request names either an object or a subject. f.Type is the type of the other one, which is
 		// being listed.
-		l.Object.Type, _, _ = strings.Cut(cmp.Or(f.Object, f.Type), ":")
+		line.Object.Type, _, _ = strings.Cut(cmp.Or(f.Object, f.Type), ":")
 		subject, relation, _ := strings.Cut(cmp.Or(f.Subject, f.Type), "#")
-		l.Subject.Type, _, _ = strings.Cut(subject, ":")
-		l.Subject.Relation = relation
+		line.Subject.Type, _, _ = strings.Cut(subject, ":")
+		line.Subject.Relation = relation
 	default:
-		if err := l.setQuery(&f); err != nil {
+		if err := line.setQuery(&f); err != nil {
 			// A check that cannot be parsed is acceptable only if it was logged as failed.
 			if f.Error == "" {
 				return Line{}, err
 			}
-			l.Kind = KindMalformed
+			line.Kind = KindMalformed
 		}
 	}
-	return l, nil
+	return line, nil
 }
 
 // setQuery parses the object, subject, context and contextual tuples of a check from f into l.

@@ -73,33 +73,33 @@ func (c Chart) SVG() string {
 
 	// A single line needs no legend, because the title names it.
 	hasLegend := len(c.Lines) > 1
-	b := begin(c.Title, width, height)
+	svg := begin(c.Title, width, height)
 	if hasLegend {
-		b = begin(c.Title, width, height+20)
+		svg = begin(c.Title, width, height+20)
 	}
 
 	// Draw the axes and their marks.
 	x, xTicks := c.X.fit(xs, left, width-right)
 	y, yTicks := c.Y.fit(ys, height-bottom, top)
 	for _, t := range xTicks {
-		b.grid(x(t.At), top, x(t.At), height-bottom)
-		b.text(x(t.At), height-bottom+16, "middle", t.Text)
+		svg.grid(x(t.At), top, x(t.At), height-bottom)
+		svg.text(x(t.At), height-bottom+16, "middle", t.Text)
 	}
 	for _, t := range yTicks {
-		b.grid(left, y(t.At), width-right, y(t.At))
-		b.text(left-6, y(t.At)+4, "end", t.Text)
+		svg.grid(left, y(t.At), width-right, y(t.At))
+		svg.text(left-6, y(t.At)+4, "end", t.Text)
 	}
-	b.text((left+width-right)/2, height-bottom+34, "middle", c.X.Label)
-	b.text(12, top-14, "start", c.Y.Label)
+	svg.text((left+width-right)/2, height-bottom+34, "middle", c.X.Label)
+	svg.text(12, top-14, "start", c.Y.Label)
 
 	for i, m := range c.X.Marks {
-		b.mark(x(m.At), top, x(m.At), height-bottom)
+		svg.mark(x(m.At), top, x(m.At), height-bottom)
 		// Stagger the labels, so that those of nearby marks do not overlap.
-		b.text(x(m.At)-5, top+14*float64(1+i%3), "end", m.Text)
+		svg.text(x(m.At)-5, top+14*float64(1+i%3), "end", m.Text)
 	}
 	for _, m := range c.Y.Marks {
-		b.mark(left, y(m.At), width-right, y(m.At))
-		b.text(left+5, y(m.At)-5, "start", m.Text)
+		svg.mark(left, y(m.At), width-right, y(m.At))
+		svg.text(left+5, y(m.At)-5, "start", m.Text)
 	}
 
 	// Draw each line and its entry in the legend.
@@ -115,25 +115,25 @@ func (c Chart) SVG() string {
 			}
 			path = append(path, fmt.Sprintf("%.1f,%.1f", x(p[0]), y(p[1])))
 			if len(l.Points) <= maxMarkers {
-				fmt.Fprintf(b, `<circle cx="%.1f" cy="%.1f" r="2.5" fill="%s"><title>%s: %s, %s</title></circle>`,
+				fmt.Fprintf(svg, `<circle cx="%.1f" cy="%.1f" r="2.5" fill="%s"><title>%s: %s, %s</title></circle>`,
 					x(p[0]), y(p[1]), color, html.EscapeString(l.Name), Short(p[0]), Short(p[1]))
 			}
 			if l.Labels != nil {
-				b.text(x(p[0])-6, y(p[1])-6, "end", l.Labels[k])
+				svg.text(x(p[0])-6, y(p[1])-6, "end", l.Labels[k])
 			}
 		}
 		if len(path) == 0 {
 			continue
 		}
 
-		fmt.Fprintf(b, `<polyline points="%s" %s/>`, strings.Join(path, " "), stroke)
+		fmt.Fprintf(svg, `<polyline points="%s" %s/>`, strings.Join(path, " "), stroke)
 		if hasLegend {
-			fmt.Fprintf(b, `<path d="M%g %gh22" %s/>`, legend, height+6, stroke)
-			b.text(legend+28, height+10, "start", l.Name)
+			fmt.Fprintf(svg, `<path d="M%g %gh22" %s/>`, legend, height+6, stroke)
+			svg.text(legend+28, height+10, "start", l.Name)
 			legend += 44 + characterWidth*float64(len(l.Name))
 		}
 	}
-	return b.end()
+	return svg.end()
 }
 
 // canShow reports whether both axes can show the point p.

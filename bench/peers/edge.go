@@ -22,7 +22,7 @@ const (
 
 // measureEdge starts a node and an edge that follows it. It measures the edge's startup time and memory, the
 // check throughput of both, and the replication delay of writes.
-func measureEdge(ctx context.Context, p *publisher, s *results.Section) (err error) {
+func measureEdge(ctx context.Context, p *publisher, section *results.Section) (err error) {
 	population, err := bench.Plan{Workload: bench.Docs, Tuples: p.setting.peerTuples, Seed: 1}.Population()
 	if err != nil {
 		return err
@@ -76,12 +76,12 @@ func measureEdge(ctx context.Context, p *publisher, s *results.Section) (err err
 	}
 
 	onNode, onEdge := checks.Systems[pembaName], checks.Systems[edgeName]
-	s.Text = fmt.Sprintf("An edge follows one node on the same machine, and copies %s tuples of the `docs` workload. Both serve checks at `any`\n"+
+	section.Text = fmt.Sprintf("An edge follows one node on the same machine, and copies %s tuples of the `docs` workload. Both serve checks at `any`\n"+
 		"from %d callers, in %d rounds of %s, alternating. Each cell shows checks per second / p99 latency / CPU time per check.\n\n"+
 		"| Node | Edge |\n|---:|---:|\n| %s | %s |\n\n"+
 		"The node then receives %d sequential writes. After each, a caller polls the edge until the write is visible. Network latency is not included.\n",
 		numfmt.Thousands(float64(population.Size())), edgeCallers, m.rounds, m.duration, onNode.cell(), onEdge.cell(), len(delays))
-	s.Figures = []results.Figure{
+	section.Figures = []results.Figure{
 		{Name: "tuples", Value: numfmt.Thousands(float64(population.Size())), Meaning: "tuples replicated to the edge"},
 		{Name: "rate", Value: roundedCount(onEdge.PerSecond), Meaning: "checks per second on the edge"},
 		{Name: "ratio", Value: formatShare(onEdge.ratio(onNode)), Meaning: "edge throughput relative to the node (median of per-round ratios)"},

@@ -29,7 +29,7 @@ const (
 )
 
 // measureProduction measures one long run of mixed requests on a cluster with TLS and keys.
-func measureProduction(ctx context.Context, p *publisher, s *results.Section) (err error) {
+func measureProduction(ctx context.Context, p *publisher, section *results.Section) (err error) {
 	c := &comparison{options: p.options}
 	defer func() { err = errors.Join(err, c.end(ctx)) }()
 	dir, err := c.tempDir()
@@ -60,19 +60,19 @@ func measureProduction(ctx context.Context, p *publisher, s *results.Section) (e
 		}
 	}
 
-	s.Chart = latencyChart(run, snapshots).SVG()
-	s.Text = "Three nodes with default settings share one disk, and use mutual TLS. Clients use TLS and a key, call all nodes, and read at `any`.\n" +
+	section.Chart = latencyChart(run, snapshots).SVG()
+	section.Text = "Three nodes with default settings share one disk, and use mutual TLS. Clients use TLS and a key, call all nodes, and read at `any`.\n" +
 		"Requests start on a fixed schedule, so a stall counts against every request that it delays. The percentiles cover the whole run.\n" +
 		"The benchmark triggers no snapshots. A node takes one when its log has grown enough, and the chart marks when it finished.\n\n" +
 		"```\n" + strings.ReplaceAll(output, dir, "cluster") + "```\n"
-	s.Figures = []results.Figure{
+	section.Figures = []results.Figure{
 		{Name: "rate", Value: roundedCount(mixed.PerSecond), Meaning: "requests per second"},
 		{Name: "errors", Value: numfmt.Thousands(mixed.Errors()), Meaning: "rejected requests and failed attempts"},
 		{Name: "snapshots", Value: fmt.Sprint(len(snapshots)), Meaning: "snapshots that began and finished during the run, on all nodes"},
 	}
 	for _, part := range mixed.Parts {
 		op := string(part.Op)
-		s.Figures = append(s.Figures, results.Figure{Name: op + "-p99", Value: p99Latency(&part), Meaning: "the p99 latency of " + op + " requests"})
+		section.Figures = append(section.Figures, results.Figure{Name: op + "-p99", Value: p99Latency(&part), Meaning: "the p99 latency of " + op + " requests"})
 	}
 	return nil
 }

@@ -136,40 +136,40 @@ func (c *saasCompany) addOrganization() {
 		}
 	}
 
-	for p := range c.teams {
-		teamMember := func() int { return p + c.teams*c.random.IntN(usersPerTeam) }
-		department := p / teamsPerDepartment
-		if p%teamsPerDepartment == 0 {
+	for project := range c.teams {
+		teamMember := func() int { return project + c.teams*c.random.IntN(usersPerTeam) }
+		department := project / teamsPerDepartment
+		if project%teamsPerDepartment == 0 {
 			c.add("team:staff#member@team:department-%d#member", department)
 		}
-		c.add("team:department-%d#member@team:%d#member", department, p)
+		c.add("team:department-%d#member@team:%d#member", department, project)
 
-		c.add("project:%d#organization@organization:acme", p)
-		c.add("project:%d#manager@user:%d", p, teamMember())
-		c.add("project:%d#contributor@team:%d#member", p, p)
-		c.add("project:%d#granted@role_binding:%d", p, p)
-		c.add("role_binding:%d#role@role:reviewer", p)
-		c.add("role_binding:%d#holder@team:department-%d#member", p, department)
+		c.add("project:%d#organization@organization:acme", project)
+		c.add("project:%d#manager@user:%d", project, teamMember())
+		c.add("project:%d#contributor@team:%d#member", project, project)
+		c.add("project:%d#granted@role_binding:%d", project, project)
+		c.add("role_binding:%d#role@role:reviewer", project)
+		c.add("role_binding:%d#holder@team:department-%d#member", project, department)
 		if c.random.IntN(4) == 0 {
-			c.add("project:%d#viewer@team:staff#member", p)
+			c.add("project:%d#viewer@team:staff#member", project)
 		}
 
 		for f := range foldersPerProject {
-			c.add("folder:%d-%d#project@project:%d", p, f, p)
+			c.add("folder:%d-%d#project@project:%d", project, f, project)
 			if f > 0 {
-				c.add("folder:%d-%d#parent@folder:%d-%d", p, f, p, (f-1)/3)
+				c.add("folder:%d-%d#parent@folder:%d-%d", project, f, project, (f-1)/3)
 			}
 			if c.random.IntN(4) == 0 {
-				c.add("folder:%d-%d#viewer@team:%d#member", p, f, c.random.IntN(c.teams))
+				c.add("folder:%d-%d#viewer@team:%d#member", project, f, c.random.IntN(c.teams))
 			}
 		}
 
 		for d := range documentsPerProject {
-			c.add("document:%d-%d#project@project:%d", p, d, p)
-			c.add("document:%d-%d#folder@folder:%d-%d", p, d, p, c.random.IntN(foldersPerProject))
-			c.add("document:%d-%d#author@user:%d", p, d, teamMember())
+			c.add("document:%d-%d#project@project:%d", project, d, project)
+			c.add("document:%d-%d#folder@folder:%d-%d", project, d, project, c.random.IntN(foldersPerProject))
+			c.add("document:%d-%d#author@user:%d", project, d, teamMember())
 			if c.random.IntN(4) == 0 {
-				c.add("document:%d-%d#viewer@user:%d", p, d, c.random.IntN(c.users()))
+				c.add("document:%d-%d#viewer@user:%d", project, d, c.random.IntN(c.users()))
 			}
 		}
 	}

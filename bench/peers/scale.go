@@ -45,26 +45,26 @@ func measureScales(ctx context.Context, p *publisher, s *results.Section) error 
 
 // measureScale imports a population into a new node, restarts the node, and measures its checks.
 func measureScale(ctx context.Context, binary string, s setting, tuples int) (scalePoint, error) {
-	p := scalePoint{tuples: float64(tuples)}
+	measured := scalePoint{tuples: float64(tuples)}
 	population, err := bench.Plan{Tuples: tuples, Seed: 1}.Population()
 	if err != nil {
-		return p, err
+		return measured, err
 	}
 
 	node, err := bench.StartNode(ctx, binary)
 	if err != nil {
-		return p, err
+		return measured, err
 	}
 	defer node.Close()
 
 	load := bench.Load{Op: bench.Check, Callers: 64, Rate: scaleRate, Duration: s.duration, Queries: population.Queries(1, 0), Verify: 100}
 	load.Conns, err = dial(node.Addr, "", 1)
 	if err != nil {
-		return p, err
+		return measured, err
 	}
 	defer closeAll(load.Conns)
 	if _, err := population.Install(ctx, load.Conns[0], ""); err != nil {
-		return p, err
+		return measured, err
 	}
 
 	// Restart the node, and measure the time until it has served its first check.
@@ -72,26 +72,26 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 	node.Stop()
 	start := time.Now()
 	if err := node.Start(ctx); err != nil {
-		return p, err
+		return measured, err
 	}
 	load.Conns, err = dial(node.Addr, "", 1)
 	if err != nil {
-		return p, err
+		return measured, err
 	}
 	defer closeAll(load.Conns)
 	first := bench.Load{Conns: load.Conns, Op: bench.Check, Callers: 1, Requests: 1, Queries: load.Queries}
 	if _, err := first.Run(ctx); err != nil {
-		return p, err
+		return measured, err
 	}
-	p.restart = time.Since(start).Seconds()
+	measured.restart = time.Since(start).Seconds()
 
 	series, err := bench.Measure(ctx, load, []bench.Op{bench.Check}, s.rounds)
 	if err != nil {
-		return p, err
+		return measured, err
 	}
-	p.p50, p.p99 = series[0].P50, series[0].P99
-	p.memory = float64(max(memory, proc.ResidentMemory(node.Process().Pid))) / (1 << 20)
-	return p, nil
+	measured.p50, measured.p99 = series[0].P50, series[0].P99
+	measured.memory = float64(max(memory, proc.ResidentMemory(node.Process().Pid))) / (1 << 20)
+	return measured, nil
 }
 
 func scaleTable(points []scalePoint) string {

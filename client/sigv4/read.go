@@ -54,17 +54,17 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the query of a signed request: %w", err)
 	}
-	s, err := parseSignature(r, query)
+	parsed, err := parseSignature(r, query)
 	if err != nil {
 		return nil, err
 	}
 
 	// The scope is KEY/DATE/REGION/SERVICE/aws4_request.
-	scope := strings.Split(s.credential, "/")
+	scope := strings.Split(parsed.credential, "/")
 	if len(scope) != 5 || scope[4] != terminator {
 		return nil, errors.New("the credential of the signature must be KEY/DATE/REGION/SERVICE/aws4_request")
 	}
-	signedAt, err := time.Parse(timeFormat, s.date)
+	signedAt, err := time.Parse(timeFormat, parsed.date)
 	if err != nil {
 		return nil, errors.New("X-Amz-Date must be a time such as 20260314T150926Z")
 	}
@@ -74,30 +74,30 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 
 	out := &iamv1.Signature{
 		AccessKeyId:  scope[0],
-		SessionToken: s.token,
-		Signature:    s.signature,
+		SessionToken: parsed.token,
+		Signature:    parsed.signature,
 		SignTime:     timestamppb.New(signedAt),
 		Region:       scope[2],
 		Service:      scope[3],
 	}
-	if s.expiresIn != 0 {
-		out.ValidDuration = &durationpb.Duration{Seconds: s.expiresIn}
+	if parsed.expiresIn != 0 {
+		out.ValidDuration = &durationpb.Duration{Seconds: parsed.expiresIn}
 	}
 	if err := checkFields(out); err != nil {
 		return nil, err
 	}
 
-	texts, err := canonicalRequests(r, query, s, out.GetService())
+	texts, err := canonicalRequests(r, query, parsed, out.GetService())
 	if err != nil {
 		return nil, err
 	}
-	head := algorithm + "\n" + s.date + "\n" + strings.Join(scope[1:], "/") + "\n"
+	head := algorithm + "\n" + parsed.date + "\n" + strings.Join(scope[1:], "/") + "\n"
 	out.StringToSign = head + hashOf(texts[0])
 	if texts[1] != texts[0] {
 		out.AlternativeStringToSign = head + hashOf(texts[1])
 	}
 
-	if err := replaceBody(r, s.body, out, access); err != nil {
+	if err := replaceBody(r, parsed.body, out, access); err != nil {
 		return nil, err
 	}
 	return out, nil

@@ -66,16 +66,16 @@ func (p *Comparison) HasMajority(voters int) bool {
 // If the comparison took too long or the wall clock stepped during it, End requests another comparison and
 // returns false.
 func (p *Comparison) End(voters int) bool {
-	c := p.clock
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	clock := p.clock
+	clock.mu.Lock()
+	defer clock.mu.Unlock()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	old := c.verdict.Load()
+	old := clock.verdict.Load()
 	next := &verdict{isFinal: true, skew: p.wall - p.mono, replaced: make(chan struct{})}
-	if wall, mono := c.source(); !next.covers(wall, mono) || time.Duration(mono-p.mono) > maxComparisonTime {
-		c.requestComparison()
+	if wall, mono := clock.source(); !next.covers(wall, mono) || time.Duration(mono-p.mono) > maxComparisonTime {
+		clock.requestComparison()
 		return false
 	}
 
@@ -83,13 +83,13 @@ func (p *Comparison) End(voters int) bool {
 	if len(p.readings) >= quorum {
 		next.majority = p.followMajority(quorum)
 	} else {
-		c.shown.pause()
-		if !c.anchor.Load().hasGap(p.mono) {
+		clock.shown.pause()
+		if !clock.anchor.Load().hasGap(p.mono) {
 			next.majority = old.majority
 		}
 	}
 
-	own := p.datedBack(c.Read())
+	own := p.datedBack(clock.Read())
 	agreeing := slices.IndexFunc(p.readings, func(r Reading) bool { return p.countAgreeing(r) >= quorum })
 	switch {
 	case p.countAgreeing(own) >= quorum:
@@ -108,13 +108,13 @@ func (p *Comparison) End(voters int) bool {
 	default:
 		next.problem = describeAhead(own)
 	}
-	c.verdict.Store(next)
+	clock.verdict.Store(next)
 
 	// Set a new anchor to pause or resume the watermark.
-	c.advance(store.Watermark{})
-	a := *c.anchor.Load()
+	clock.advance(store.Watermark{})
+	a := *clock.anchor.Load()
 	a.seenAt = max(a.seenAt, p.mono)
-	c.anchor.Store(&a)
+	clock.anchor.Store(&a)
 	close(old.replaced)
 	return true
 }

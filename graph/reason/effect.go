@@ -42,9 +42,9 @@ func (e *Effects) size() int {
 }
 
 // effects computes the side effects of changes, within the remaining budget.
-func (s *search) effects(changes []graph.Override) (e Effects) {
-	q := s.query
-	queried, subject := impact.Member{Type: q.Object.Type, Name: q.Permission}, q.Subjects[0]
+func (s *search) effects(changes []graph.Override) (effects Effects) {
+	query := s.query
+	queried, subject := impact.Member{Type: query.Object.Type, Name: query.Permission}, query.Subjects[0]
 	if subject.Relation == tuple.NonUserset {
 		subject.Relation = ""
 	}
@@ -61,9 +61,9 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 		Old:       s.graph,
 		New:       s.graph,
 		Tuples:    changes,
-		Now:       q.Now,
-		Limits:    q.Limits,
-		Scheduler: q.Scheduler,
+		Now:       query.Now,
+		Limits:    query.Limits,
+		Scheduler: query.Scheduler,
 		Time:      timeLimit,
 		Reads:     max(s.budget, 1),
 		Examples:  maxExamples,
@@ -73,8 +73,8 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 		Objects: maxObjects + 1,
 		Include: func(a impact.Access) bool {
 			key := tuple.Key{Object: a.Object, Relation: a.Permission, Subject: a.Subject}
-			isObject := a.Object == q.Object
-			isPermission := a.Permission == q.Permission
+			isObject := a.Object == query.Object
+			isPermission := a.Permission == query.Permission
 			isSubject := a.Subject == subject
 			switch {
 			case isObject && isPermission && isSubject:
@@ -92,26 +92,26 @@ func (s *search) effects(changes []graph.Override) (e Effects) {
 	})
 	s.charge(result.Reads, err)
 
-	e.subjects, e.objects, e.reach = describe(subjects, "subjects"), describe(objects, "objects"), len(result.Permissions)
+	effects.subjects, effects.objects, effects.reach = describe(subjects, "subjects"), describe(objects, "objects"), len(result.Permissions)
 	delete(subjects, subject)
-	delete(objects, q.Object)
-	e.OtherSubjects, e.OtherObjects = len(subjects), len(objects)
+	delete(objects, query.Object)
+	effects.OtherSubjects, effects.OtherObjects = len(subjects), len(objects)
 
-	if !result.IsComplete() && e.OtherObjects > maxObjects {
-		e.exceedsCount = true
-		e.objects = "more than " + numfmt.Thousands(maxObjects) + " objects"
-		if e.OtherSubjects > 1 {
-			e.subjects = "at least " + e.subjects
-		} else if e.OtherSubjects > 0 || !s.allNameSubject(changes...) {
-			e.subjects += " and possibly others"
+	if !result.IsComplete() && effects.OtherObjects > maxObjects {
+		effects.exceedsCount = true
+		effects.objects = "more than " + numfmt.Thousands(maxObjects) + " objects"
+		if effects.OtherSubjects > 1 {
+			effects.subjects = "at least " + effects.subjects
+		} else if effects.OtherSubjects > 0 || !s.allNameSubject(changes...) {
+			effects.subjects += " and possibly others"
 		}
 	}
 	if hasWildcard {
-		e.OtherSubjects, e.subjects = impact.Everybody, "everybody"
+		effects.OtherSubjects, effects.subjects = impact.Everybody, "everybody"
 	}
 
-	e.Impact.Permissions = slices.DeleteFunc(result.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })
-	return e
+	effects.Impact.Permissions = slices.DeleteFunc(result.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })
+	return effects
 }
 
 // describe summarizes a set as text, such as "12 objects". A set with one element is described by that

@@ -207,15 +207,15 @@ func (f *finder) findInChild(c *graph.Step, object tuple.Object, above []*graph.
 // subject satisfies some of its operands, but not all. If an operand contains a near miss, that one is
 // reported instead, because it is more specific.
 func (f *finder) findPartial(s *graph.Step, object tuple.Object, above []*graph.Step) {
-	var a Access
+	var access Access
 	gaps := make([]gap, len(s.Children))
 	for i, c := range s.Children {
 		switch {
 		case c.Grant != nil:
-			f.add(&a, c.Grant, above)
+			f.add(&access, c.Grant, above)
 		case c.Outcome > graph.OutcomeDenied && len(c.Children) > 0 && c.Children[0].Grant != nil:
 			// The child is one of the tuples that .all() follows.
-			f.add(&a, c.Children[0].Grant, append(slices.Clip(above), f.original(c)))
+			f.add(&access, c.Children[0].Grant, append(slices.Clip(above), f.original(c)))
 		case c.Kind == graph.StepTuple && len(c.Children) == 0:
 			// This tuple of an .all() was not followed, so report the tuple itself as missing.
 			gaps[i].tuples = []Missing{{Object: c.Tuple.Object, Relations: []string{c.Tuple.Relation}, Subject: c.Tuple.Subject}}
@@ -228,7 +228,7 @@ func (f *finder) findPartial(s *graph.Step, object tuple.Object, above []*graph.
 		if len(gaps[i].tuples) == 0 && c.Outcome <= graph.OutcomeDenied && c.Kind == graph.StepSkipped && c.Relation != "" {
 			gaps[i].tuples = []Missing{{Object: c.Object, Relations: []string{c.Relation}}}
 		}
-		a.Missing = appendMissing(a.Missing, gaps[i].tuples)
+		access.Missing = appendMissing(access.Missing, gaps[i].tuples)
 	}
 
 	// A near miss inside one operand also needs what the other operands are missing.
@@ -243,20 +243,20 @@ func (f *finder) findPartial(s *graph.Step, object tuple.Object, above []*graph.
 		}
 	}
 
-	if !isNear(a, gaps, len(above)) {
+	if !isNear(access, gaps, len(above)) {
 		// Drop the near misses below s that consist only of wildcards. They are the same for everybody, so
 		// they say nothing about this subject.
 		isImpersonal := func(a Access) bool { return !a.isPersonal() }
 		f.excluded = append(f.excluded[:firstExcluded], slices.DeleteFunc(f.excluded[firstExcluded:], isImpersonal)...)
 		f.partial = append(f.partial[:firstPartial], slices.DeleteFunc(f.partial[firstPartial:], isImpersonal)...)
-		if len(above) == 0 && f.unreached == nil && slices.ContainsFunc(a.Missing, Missing.isPersonal) {
-			f.unreached = a.Missing
+		if len(above) == 0 && f.unreached == nil && slices.ContainsFunc(access.Missing, Missing.isPersonal) {
+			f.unreached = access.Missing
 		}
 		return
 	}
 
-	if len(a.Missing) > 0 && !slices.ContainsFunc(f.partial[firstPartial:], Access.isPersonal) {
-		f.partial = append(f.partial, a)
+	if len(access.Missing) > 0 && !slices.ContainsFunc(f.partial[firstPartial:], Access.isPersonal) {
+		f.partial = append(f.partial, access)
 	}
 }
 

@@ -130,8 +130,8 @@ func (p *planner) isOwnerRole(r GrantedRole) bool {
 // If a binding is declared without an expiry, an existing binding keeps its expiry. If the declared expiry
 // has passed, the binding is not granted, and an existing binding that would last longer is revoked.
 func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
-	d := n.Declared
-	if len(d.Bindings)+len(d.Authoritative) == 0 && !d.AllAuthoritative {
+	declaration := n.Declared
+	if len(declaration.Bindings)+len(declaration.Authoritative) == 0 && !declaration.AllAuthoritative {
 		return nil
 	}
 
@@ -145,7 +145,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 
 	// Grant the declared bindings that do not exist yet or whose expiry differs.
 	var grant, revoke []Grant
-	for _, b := range d.Bindings {
+	for _, b := range declaration.Bindings {
 		role, ok := p.resolveRole(ctx, n, b.Role)
 		who, known := p.resolveSubject(ctx, n, b.Subject)
 		if !ok || !known {
@@ -176,7 +176,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 
 	// Revoke the undeclared bindings of authoritative roles, unless that would be unsafe.
 	authoritative := map[string]bool{}
-	for _, m := range d.Authoritative {
+	for _, m := range declaration.Authoritative {
 		if role, ok := p.resolveRole(ctx, n, m); ok {
 			authoritative[role.RoleID()] = true
 		}
@@ -185,7 +185,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	p.recordOwners(ctx, n, grant)
 	for _, g := range current {
 		expiresAt, isDeclared := declared[g.key()]
-		isUnwanted := !isDeclared && (d.AllAuthoritative || authoritative[g.Role.RoleID()])
+		isUnwanted := !isDeclared && (declaration.AllAuthoritative || authoritative[g.Role.RoleID()])
 		outlastsDeclaration := hasPassed(expiresAt) && (g.ExpiresAt == 0 || g.ExpiresAt > expiresAt)
 		if !isUnwanted && !outlastsDeclaration {
 			continue

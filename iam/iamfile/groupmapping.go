@@ -103,14 +103,14 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 	}
 
 	current := p.groupMapping(ctx, n)
-	c := &MappingChange{Create: current == nil}
+	change := &MappingChange{Create: current == nil}
 	if current == nil {
 		current = &GroupMapping{}
 	}
 	if d.MappingDisabled != nil && *d.MappingDisabled != current.Disabled {
-		c.Enable = current.Disabled
-		c.Disable = !current.Disabled
-		c.affected = current.Items
+		change.Enable = current.Disabled
+		change.Disable = !current.Disabled
+		change.affected = current.Items
 	}
 
 	// Add the declared items that the server lacks.
@@ -123,7 +123,7 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 		m := MappedGroup{who.Node, item.External}
 		want = append(want, m)
 		if !slices.Contains(current.Items, m) {
-			c.Add = append(c.Add, m)
+			change.Add = append(change.Add, m)
 		}
 	}
 
@@ -137,15 +137,15 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 		case slices.ContainsFunc(p.members(ctx, m.Group), p.isCaller) && !slices.ContainsFunc(p.unmappedMembers(ctx, m.Group), p.isCaller):
 			p.keep("the mapping of %q to %s: the user who runs this command may be a member through it", m.External, m.Group)
 		default:
-			c.Remove = append(c.Remove, m)
+			change.Remove = append(change.Remove, m)
 		}
 	}
 
-	c.affected = slices.Concat(c.affected, c.Add, c.Remove)
-	if len(c.affected) == 0 && !c.Enable && !c.Disable {
+	change.affected = slices.Concat(change.affected, change.Add, change.Remove)
+	if len(change.affected) == 0 && !change.Enable && !change.Disable {
 		return nil
 	}
-	return []*Step{{Action: MapGroups, Node: n, Mapping: c}}
+	return []*Step{{Action: MapGroups, Node: n, Mapping: change}}
 }
 
 // lines describes the change to the user, one line for each part.

@@ -58,16 +58,16 @@ func methodScopes(method string) string {
 func apiReference(pkg string, api protosource.API, examples apiExamples) string {
 	var index, services, types strings.Builder
 	for _, full := range slices.Sorted(maps.Keys(api)) {
-		b, name := api[full], strings.TrimPrefix(full, pkg+".")
-		if b.Package != pkg {
+		block, name := api[full], strings.TrimPrefix(full, pkg+".")
+		if block.Package != pkg {
 			continue
 		}
 
-		if b.Kind == "service" {
+		if block.Kind == "service" {
 			fmt.Fprintf(&index, "- [%s](#%s)\n", name, strings.ToLower(name))
-			fmt.Fprintf(&services, "\n## %s\n\n%s", name, markdown(b.Comment))
+			fmt.Fprintf(&services, "\n## %s\n\n%s", name, markdown(block.Comment))
 			services.WriteString(examples.section("", full))
-			for _, m := range b.Members {
+			for _, m := range block.Members {
 				fmt.Fprintf(&services, "\n### %s/%s\n\nTakes %s and returns %s. %s\n\n%s", name, m.Name, typeLink(api, full, m.Types[0]),
 					typeLink(api, full, m.Types[1]), methodScopes(full+"/"+m.Name), markdown(m.Comment))
 				services.WriteString(examples.section("**Example.** ", full+"/"+m.Name))
@@ -75,22 +75,22 @@ func apiReference(pkg string, api protosource.API, examples apiExamples) string 
 			continue
 		}
 
-		fmt.Fprintf(&types, "\n### %s\n\n%s", name, markdown(b.Comment))
-		if protosource.Marker(b.Comment) == "" {
-			fmt.Fprintf(&types, "\nStability: %s.\n", b.Level)
+		fmt.Fprintf(&types, "\n### %s\n\n%s", name, markdown(block.Comment))
+		if protosource.Marker(block.Comment) == "" {
+			fmt.Fprintf(&types, "\nStability: %s.\n", block.Level)
 		}
 
-		if b.Kind == "enum" {
+		if block.Kind == "enum" {
 			types.WriteString("\n| Value | Description |\n|---|---|\n")
-		} else if len(b.Members) > 0 {
+		} else if len(block.Members) > 0 {
 			types.WriteString("\n| Field | Type | Description |\n|---|---|---|\n")
 		}
-		for _, m := range b.Members {
+		for _, m := range block.Members {
 			kind, meaning := m.Label, tableCell(m.Comment)
 			for _, typ := range m.Types {
 				kind += " " + typeLink(api, full, typ)
 			}
-			if b.Kind != "enum" {
+			if block.Kind != "enum" {
 				kind = " " + strings.TrimSpace(kind) + " |"
 			}
 			if name == "Error" && m.Name == "reason" {

@@ -46,8 +46,8 @@ func mustJSON(v any) []byte {
 // addImage adds a multi-platform container image of the programs, as a tar archive of an OCI image
 // layout.
 func (r *release) addImage(programs []program, notices []byte) error {
-	b := blobs{}
-	v2 := specs.Versioned{SchemaVersion: 2}
+	content := blobs{}
+	schemaV2 := specs.Versioned{SchemaVersion: 2}
 
 	// ghcr.io links the image to the source repository. The release workflow reads the version of "latest" from the index.
 	annotations := map[string]string{
@@ -62,7 +62,7 @@ func (r *release) addImage(programs []program, notices []byte) error {
 	labeled := imageConfig
 	labeled.Labels = annotations
 
-	index := oci.Index{Versioned: v2, MediaType: oci.MediaTypeImageIndex, Annotations: annotations}
+	index := oci.Index{Versioned: schemaV2, MediaType: oci.MediaTypeImageIndex, Annotations: annotations}
 	for _, p := range programs {
 		layer, err := r.tar(append([]entry{
 			{name: "data/", mode: 0o700, owner: 10001},
@@ -85,28 +85,28 @@ func (r *release) addImage(programs []program, notices []byte) error {
 			Config:   labeled,
 			RootFS:   oci.RootFS{Type: "layers", DiffIDs: []digest.Digest{digest.FromBytes(layer)}},
 		}
-		manifest := b.add(oci.MediaTypeImageManifest, mustJSON(oci.Manifest{
-			Versioned:   v2,
+		manifest := content.add(oci.MediaTypeImageManifest, mustJSON(oci.Manifest{
+			Versioned:   schemaV2,
 			MediaType:   oci.MediaTypeImageManifest,
-			Config:      b.add(oci.MediaTypeImageConfig, mustJSON(config)),
-			Layers:      []oci.Descriptor{b.add(oci.MediaTypeImageLayerGzip, compress(layer))},
+			Config:      content.add(oci.MediaTypeImageConfig, mustJSON(config)),
+			Layers:      []oci.Descriptor{content.add(oci.MediaTypeImageLayerGzip, compress(layer))},
 			Annotations: annotations,
 		}))
 		manifest.Platform = &platform
 		index.Manifests = append(index.Manifests, manifest)
 	}
 
-	top := b.add(oci.MediaTypeImageIndex, mustJSON(index))
+	top := content.add(oci.MediaTypeImageIndex, mustJSON(index))
 	top.Annotations = map[string]string{oci.AnnotationRefName: "pemba:v" + r.version}
-	layoutIndex := oci.Index{Versioned: v2, MediaType: oci.MediaTypeImageIndex, Manifests: []oci.Descriptor{top}}
+	layoutIndex := oci.Index{Versioned: schemaV2, MediaType: oci.MediaTypeImageIndex, Manifests: []oci.Descriptor{top}}
 	entries := []entry{
 		{name: oci.ImageLayoutFile, mode: 0o644, data: mustJSON(oci.ImageLayout{Version: oci.ImageLayoutVersion})},
 		{name: oci.ImageIndexFile, mode: 0o644, data: mustJSON(layoutIndex)},
 		// Without these entries, skopeo needs root to unpack the archive.
 		{name: "blobs/", mode: 0o755}, {name: "blobs/sha256/", mode: 0o755},
 	}
-	for _, d := range slices.Sorted(maps.Keys(b)) {
-		entries = append(entries, entry{name: "blobs/sha256/" + d.Encoded(), mode: 0o644, data: b[d]})
+	for _, d := range slices.Sorted(maps.Keys(content)) {
+		entries = append(entries, entry{name: "blobs/sha256/" + d.Encoded(), mode: 0o644, data: content[d]})
 	}
 
 	archive, err := r.tar(entries)

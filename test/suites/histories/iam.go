@@ -293,35 +293,35 @@ func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 	for wait.Sleep(ctx, time.Millisecond) {
 		// Usually check a predefined role for one of the first three accounts. Sometimes check a permission
 		// of the custom role instead, which only the last account has.
-		q := iamResult{account: w.accounts[c.rand.IntN(3)], name: iamRoles[c.rand.IntN(2)], folder: w.folders[c.rand.IntN(2)]}
+		check := iamResult{account: w.accounts[c.rand.IntN(3)], name: iamRoles[c.rand.IntN(2)], folder: w.folders[c.rand.IntN(2)]}
 		if c.rand.IntN(4) == 0 {
-			q.account = w.accounts[3]
-			q.name = customPermission[c.rand.IntN(2) == 0]
-			q.folder = w.folders[0]
+			check.account = w.accounts[3]
+			check.name = customPermission[c.rand.IntN(2) == 0]
+			check.folder = w.folders[0]
 		}
 
 		n := c.anyNode()
 		var sentToken token
-		q.level, sentToken = c.randomLevel()
-		q.node = n.name()
-		q.tokenRev = sentToken.rev
-		q.call = r.history.now()
+		check.level, sentToken = c.randomLevel()
+		check.node = n.name()
+		check.tokenRev = sentToken.rev
+		check.call = r.history.now()
 
 		// Sometimes send the token of another client's change instead.
 		if c.rand.IntN(4) == 0 {
 			if t, ok := r.tokens.pick(c.rand); ok {
 				sentToken = t
-				q.level = atLeast
-				q.tokenRev = t.rev
+				check.level = atLeast
+				check.tokenRev = t.rev
 			}
 		}
 
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
 		reply, err := iamv1.NewAccessServiceClient(r.cluster.conns[n.index]).Authorize(attempt, &iamv1.AuthorizeRequest{
-			Identity:     &iamv1.AuthorizeRequest_Subject{Subject: &iamv1.Subject{Type: "serviceAccount", Id: q.account}},
-			Permission:   q.name,
-			ResourcePath: []*iamv1.Resource{folderOf(q.folder)},
-			Consistency:  consistency(q.level, sentToken.text),
+			Identity:     &iamv1.AuthorizeRequest_Subject{Subject: &iamv1.Subject{Type: "serviceAccount", Id: check.account}},
+			Permission:   check.name,
+			ResourcePath: []*iamv1.Resource{folderOf(check.folder)},
+			Consistency:  consistency(check.level, sentToken.text),
 		})
 		cancel()
 		c.expect("authorize", n, err)
@@ -330,14 +330,14 @@ func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 		}
 
 		var ok bool
-		q.rev, ok = c.noteToken(reply.GetConsistencyToken())
+		check.rev, ok = c.noteToken(reply.GetConsistencyToken())
 		if !ok {
 			return
 		}
-		q.allowed = reply.GetDecision() == pb.Decision_DECISION_ALLOWED
+		check.allowed = reply.GetDecision() == pb.Decision_DECISION_ALLOWED
 
 		r.mu.Lock()
-		r.results = append(r.results, q)
+		r.results = append(r.results, check)
 		r.mu.Unlock()
 	}
 }

@@ -63,12 +63,12 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 		return err
 	}
 
-	b := &benchRun{env: env, options: o, server: "given by address"}
-	b.mix, err = bench.ParseMix(o.mix)
+	run := &benchRun{env: env, options: o, server: "given by address"}
+	run.mix, err = bench.ParseMix(o.mix)
 	if err != nil {
 		return fmt.Errorf("--mix: %w", err)
 	}
-	if err := b.validateWrites(); err != nil {
+	if err := run.validateWrites(); err != nil {
 		return err
 	}
 
@@ -83,7 +83,7 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	// Collect garbage rarely, so that the load generator's own collector does not distort the results.
 	gc.Tune(gc.MemoryLimit())
 	if !o.usesExistingData() {
-		b.population, err = o.plan.Population()
+		run.population, err = o.plan.Population()
 		if err != nil {
 			return fmt.Errorf("plan the population: %w", err)
 		}
@@ -92,30 +92,30 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	// Ignore SIGPIPE. Otherwise, piping the output to "head" would kill this process before it has stopped
 	// its nodes or deleted its tuples.
 	signal.Ignore(syscall.SIGPIPE)
-	defer b.close()
+	defer run.close()
 
 	if o.spawn {
-		if err := b.spawned.start(ctx, o.nodes, "--cache-size", o.cacheSize.String()); err != nil {
+		if err := run.spawned.start(ctx, o.nodes, "--cache-size", o.cacheSize.String()); err != nil {
 			return err
 		}
-		env.Addrs = b.spawned.addrs()
-		b.server = "started by the benchmark, cache " + o.cacheSize.String()
+		env.Addrs = run.spawned.addrs()
+		run.server = "started by the benchmark, cache " + o.cacheSize.String()
 	}
 
-	if err := b.dial(); err != nil {
+	if err := run.dial(); err != nil {
 		return err
 	}
-	if b.population != nil {
-		if err := b.prepareTenant(ctx); err != nil {
+	if run.population != nil {
+		if err := run.prepareTenant(ctx); err != nil {
 			return err
 		}
 	}
-	if err := b.prepareScratch(ctx); err != nil {
+	if err := run.prepareScratch(ctx); err != nil {
 		return err
 	}
 
-	err = b.measureAndPrint(ctx, baseline)
-	cleanupErr := b.cleanUp(ctx)
+	err = run.measureAndPrint(ctx, baseline)
+	cleanupErr := run.cleanUp(ctx)
 	if cleanupErr != nil && err != nil && ctx.Err() == nil && !errors.As(err, new(cli.ExitStatus)) {
 		// Only one error can be returned, so print the other.
 		cli.PrintFailure(env.Err, cli.HideKnownSecrets(cli.FormatError(err)))
@@ -196,21 +196,21 @@ func (b *benchRun) close() {
 // measure prepares the queries, runs the measurements, and returns the report. If they stop early, it returns
 // the error together with a partial report, unless nothing useful was measured.
 func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
-	o := b.options
+	options := b.options
 	report := &bench.Report{
 		Time:        time.Now().UTC(),
 		Commit:      bench.Commit(),
 		Machine:     bench.ThisMachine(),
 		Server:      b.server,
 		Addrs:       b.addrs,
-		Op:          bench.Op(o.ops[0]),
-		Order:       o.order,
-		Skew:        o.skew(),
-		Consistency: o.consistency,
-		Connections: o.connectionsPerAddress(),
-		Rate:        o.rate,
-		Batch:       o.batch,
-		InFlight:    o.inFlight,
+		Op:          bench.Op(options.ops[0]),
+		Order:       options.order,
+		Skew:        options.skew(),
+		Consistency: options.consistency,
+		Connections: options.connectionsPerAddress(),
+		Rate:        options.rate,
+		Batch:       options.batch,
+		InFlight:    options.inFlight,
 		Mix:         b.mix.String(),
 		Installed:   b.installed,
 	}
@@ -222,12 +222,12 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 		Conns:    b.conns,
 		Merging:  b.merging,
 		Mix:      b.mix,
-		Duration: o.duration,
-		Rate:     o.rate,
-		Batch:    o.batch,
-		InFlight: o.inFlight,
+		Duration: options.duration,
+		Rate:     options.rate,
+		Batch:    options.batch,
+		InFlight: options.inFlight,
 		Tenant:   b.env.Tenant,
-		Verify:   o.verify,
+		Verify:   options.verify,
 		Timeout:  b.env.Timeout,
 		Retry:    len(b.addrs) > 1,
 		Scratch:  b.scratch,
@@ -235,15 +235,15 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 
 	if b.population != nil {
 		report.Population = b.population.Plan()
-		load.Queries = b.population.Queries(report.Order, o.skew())
+		load.Queries = b.population.Queries(report.Order, options.skew())
 	} else {
 		load.Queries, report.Queries, err = b.traffic(ctx, report.Order)
 		if err != nil {
 			return nil, err
 		}
-		report.SampleWarnings, report.WriteRelation = b.sampleWarnings, o.writeRelation
+		report.SampleWarnings, report.WriteRelation = b.sampleWarnings, options.writeRelation
 	}
-	if o.loadOnly {
+	if options.loadOnly {
 		return report, nil
 	}
 

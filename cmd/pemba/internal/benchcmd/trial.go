@@ -288,8 +288,8 @@ func (t *trialRun) probe(ctx context.Context, queries []trial.Query) ([]trial.Qu
 
 // run runs the trial until ctx or --duration ends, and completes the report.
 func (t *trialRun) run(ctx context.Context, queries []trial.Query) {
-	o := t.options
-	stop, cancel := context.WithTimeout(ctx, o.duration)
+	options := t.options
+	stop, cancel := context.WithTimeout(ctx, options.duration)
 	defer cancel()
 
 	var progress *cli.Progress
@@ -301,10 +301,10 @@ func (t *trialRun) run(ctx context.Context, queries []trial.Query) {
 	start := time.Now()
 	result := trial.Run(stop, trial.Config{
 		Servers:   t.servers,
-		Rate:      o.rate,
-		Callers:   o.callers,
+		Rate:      options.rate,
+		Callers:   options.callers,
 		Timeout:   t.env.Timeout,
-		MaxErrors: o.maxErrors,
+		MaxErrors: options.maxErrors,
 		Explain:   t.explain,
 		OnStep: func(step trial.Step, n int) {
 			progress.Erase()
@@ -320,7 +320,7 @@ func (t *trialRun) run(ctx context.Context, queries []trial.Query) {
 	}, queries)
 	progress.Erase()
 
-	if o.queries == "" {
+	if options.queries == "" {
 		// The queries were generated, so there is no need to report how many were left unsent.
 		result.Unsent = 0
 	}
@@ -330,11 +330,11 @@ func (t *trialRun) run(ctx context.Context, queries []trial.Query) {
 	r.Time = start.UTC()
 	r.Commit = bench.Commit()
 	r.API = t.api
-	r.PeerAddr = o.peerAddr
+	r.PeerAddr = options.peerAddr
 	r.PembaAddr = t.addr
-	r.File = cli.InputName(o.queries)
-	r.Rate = o.rate
-	r.Callers = o.callers
+	r.File = cli.InputName(options.queries)
+	r.Rate = options.rate
+	r.Callers = options.callers
 	r.Summary = r.summary().String()
 	r.NotComparable = r.notComparable()
 }

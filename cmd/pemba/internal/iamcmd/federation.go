@@ -49,7 +49,7 @@ func newFederationCreateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var provider providerFlags
 	var maxAge time.Duration
-	r := &samlpb.CreateFederationRequest{}
+	request := &samlpb.CreateFederationRequest{}
 	cmd := authenticatedCommand(env, arguments{textArg("NAME")}, &cobra.Command{
 		Use:   "create --organization ORGANIZATION --issuer URL --client-id ID",
 		Short: "Create a federation; print its ID",
@@ -63,17 +63,17 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 			return err
 		}
 
-		r.CookieMaxAge = loginAge(maxAge)
-		r.Name = args[0]
-		r.Description = meta.description
-		r.Labels = meta.labels
+		request.CookieMaxAge = loginAge(maxAge)
+		request.Name = args[0]
+		request.Description = meta.description
+		request.Labels = meta.labels
 		// Yandex Cloud's API requires SAML settings. They have no effect.
-		r.Issuer = provider.issuer
-		r.SsoUrl = provider.issuer
-		r.SsoBinding = samlpb.BindingType_REDIRECT
+		request.Issuer = provider.issuer
+		request.SsoUrl = provider.issuer
+		request.SsoBinding = samlpb.BindingType_REDIRECT
 
 		created := &samlpb.Federation{}
-		op, err := callOperation(ctx, s, "creating the federation", newFederations, samlpb.FederationServiceClient.Create, r)
+		op, err := callOperation(ctx, s, "creating the federation", newFederations, samlpb.FederationServiceClient.Create, request)
 		id, err := createdID(op, err, created)
 		if err != nil {
 			return err
@@ -88,9 +88,9 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 	meta.add(cmd)
 	provider.add(cmd)
 	addMaxLoginAge(cmd, &maxAge, "10m to 12h")
-	organizationArg.addFlag(cmd, &r.OrganizationId, "organization", "its %s")
-	cmd.Flags().BoolVar(&r.AutoCreateAccountOnLogin, "create-users", false, "on first login, add any user that the issuer authenticates")
-	cmd.Flags().BoolVar(&r.CaseInsensitiveNameIds, "ignore-case", false, "treat user names as case-insensitive; cannot be changed once users exist")
+	organizationArg.addFlag(cmd, &request.OrganizationId, "organization", "its %s")
+	cmd.Flags().BoolVar(&request.AutoCreateAccountOnLogin, "create-users", false, "on first login, add any user that the issuer authenticates")
+	cmd.Flags().BoolVar(&request.CaseInsensitiveNameIds, "ignore-case", false, "treat user names as case-insensitive; cannot be changed once users exist")
 	return requireFlags(cmd, "organization", "issuer", "client-id")
 }
 
@@ -98,7 +98,7 @@ func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	var meta metadataFlags
 	var provider providerFlags
 	var maxAge time.Duration
-	r := &samlpb.UpdateFederationRequest{}
+	request := &samlpb.UpdateFederationRequest{}
 	cmd := authenticatedCommand(env, arguments{federationArg}, &cobra.Command{
 		Use:   "update",
 		Short: "Update a federation or its identity provider",
@@ -123,21 +123,21 @@ mapping and --create-users also apply to a new issuer, so change them first.
 		for i, path := range mask.Paths {
 			mask.Paths[i] = cmp.Or(federationFields[path], path)
 		}
-		r.CookieMaxAge = loginAge(maxAge)
-		r.FederationId = args[0]
-		r.UpdateMask = mask
-		r.Name = meta.name
-		r.Description = meta.description
-		r.Labels = meta.labels
+		request.CookieMaxAge = loginAge(maxAge)
+		request.FederationId = args[0]
+		request.UpdateMask = mask
+		request.Name = meta.name
+		request.Description = meta.description
+		request.Labels = meta.labels
 
-		op, err := callOperation(ctx, s, "updating the federation", newFederations, samlpb.FederationServiceClient.Update, r)
+		op, err := callOperation(ctx, s, "updating the federation", newFederations, samlpb.FederationServiceClient.Update, request)
 		return printOperation(env.IO, op, err)
 	})
 
 	meta.addUpdate(cmd)
 	provider.addUpdate(cmd)
 	addMaxLoginAge(cmd, &maxAge, "10m to 12h")
-	cmd.Flags().BoolVar(&r.AutoCreateAccountOnLogin, "create-users", false, "on first login, add any user that the issuer authenticates")
+	cmd.Flags().BoolVar(&request.AutoCreateAccountOnLogin, "create-users", false, "on first login, add any user that the issuer authenticates")
 	return cmd
 }
 

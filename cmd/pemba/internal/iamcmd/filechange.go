@@ -28,39 +28,39 @@ import (
 // applyStep sends the requests for one step of a plan. After creating a node it stores the node's new
 // ID, which later steps may need.
 func (f fileServer) applyStep(ctx context.Context, step *iamfile.Step) error {
-	n := step.Node
+	node := step.Node
 	var err error
 	switch step.Action {
 	case iamfile.Create:
-		n.ID, err = f.create(ctx, n)
+		node.ID, err = f.create(ctx, node)
 		if err == nil {
 			err = f.setProvider(ctx, step)
 		}
 		if err == nil {
-			err = f.setQuotas(ctx, n)
+			err = f.setQuotas(ctx, node)
 		}
 	case iamfile.Update:
 		// Quotas are set by separate requests, so remove them from the fields to update.
 		fields := slices.DeleteFunc(slices.Clone(step.Fields), func(field string) bool { return field == "quotas" })
-		err = f.setQuotas(ctx, n)
+		err = f.setQuotas(ctx, node)
 		if err == nil && len(fields) > 0 {
-			err = f.update(ctx, n, fields)
+			err = f.update(ctx, node, fields)
 		}
 		if err == nil {
 			err = f.setProvider(ctx, step)
 		}
 	case iamfile.Delete:
-		err = f.delete(ctx, n)
+		err = f.delete(ctx, node)
 	case iamfile.SetService:
 		err = f.setService(ctx, step.Service)
 	case iamfile.Members:
 		err = f.changeMembers(ctx, step)
 	case iamfile.MapGroups:
-		err = f.changeGroupMapping(ctx, n.ID, step.Mapping)
+		err = f.changeGroupMapping(ctx, node.ID, step.Mapping)
 	case iamfile.Link:
 		_, err = callOperation(ctx, f.Servers, step.Lines()[0], newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Create,
 			&workloadpb.CreateFederatedCredentialRequest{
-				ServiceAccountId:  n.ID,
+				ServiceAccountId:  node.ID,
 				FederationId:      step.Credential.Federation.ID,
 				ExternalSubjectId: step.Credential.Workload,
 			})
@@ -114,41 +114,41 @@ func (f fileServer) create(ctx context.Context, n *iamfile.Node) (string, error)
 }
 
 // createInOrganization creates a group, role, user or federation, and returns its ID.
-func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, action string) (string, error) {
-	parentID := n.Parent.ID
-	description := n.Text("description")
-	labels := n.Map("labels")
+func (f fileServer) createInOrganization(ctx context.Context, node *iamfile.Node, action string) (string, error) {
+	parentID := node.Parent.ID
+	description := node.Text("description")
+	labels := node.Map("labels")
 
-	switch n.Kind {
+	switch node.Kind {
 	case iamfile.Group:
 		op, err := callOperation(ctx, f.Servers, action, newGroups, ompb.GroupServiceClient.Create,
-			&ompb.CreateGroupRequest{OrganizationId: parentID, Name: n.Name, Description: description, Labels: labels})
+			&ompb.CreateGroupRequest{OrganizationId: parentID, Name: node.Name, Description: description, Labels: labels})
 		return createdID(op, err, &ompb.Group{})
 	case iamfile.Role:
 		r, err := callMutation(ctx, f.Servers, action, newAdmin, iamv1.AdminServiceClient.CreateRole,
-			&iamv1.CreateRoleRequest{OrganizationId: parentID, Name: n.Name, Description: description, Permissions: n.List("permissions")})
+			&iamv1.CreateRoleRequest{OrganizationId: parentID, Name: node.Name, Description: description, Permissions: node.List("permissions")})
 		return r.GetRole().GetId(), err
 	case iamfile.User:
-		r, err := callMutation(ctx, f.Servers, action, newAdmin, iamv1.AdminServiceClient.AddUser, &iamv1.AddUserRequest{OrganizationId: parentID, Login: n.Name})
+		r, err := callMutation(ctx, f.Servers, action, newAdmin, iamv1.AdminServiceClient.AddUser, &iamv1.AddUserRequest{OrganizationId: parentID, Login: node.Name})
 		return r.GetUser().GetId(), err
 	case iamfile.Federation:
 		op, err := callOperation(ctx, f.Servers, action, newFederations, samlpb.FederationServiceClient.Create, &samlpb.CreateFederationRequest{
 			OrganizationId:           parentID,
-			Name:                     n.Name,
+			Name:                     node.Name,
 			Description:              description,
 			Labels:                   labels,
-			AutoCreateAccountOnLogin: n.Bool("create_users"),
-			CaseInsensitiveNameIds:   n.Bool("ignore_case"),
-			CookieMaxAge:             loginAgeOf(n),
+			AutoCreateAccountOnLogin: node.Bool("create_users"),
+			CaseInsensitiveNameIds:   node.Bool("ignore_case"),
+			CookieMaxAge:             loginAgeOf(node),
 			// Yandex Cloud's API requires SAML settings. They have no effect.
-			Issuer:     cmp.Or(n.Text("issuer"), "none"),
-			SsoUrl:     cmp.Or(n.Text("issuer"), "none"),
+			Issuer:     cmp.Or(node.Text("issuer"), "none"),
+			SsoUrl:     cmp.Or(node.Text("issuer"), "none"),
 			SsoBinding: samlpb.BindingType_REDIRECT,
 		})
 		return createdID(op, err, &samlpb.Federation{})
 	case iamfile.FederatedUser:
 		op, err := callOperation(ctx, f.Servers, action, newFederations, samlpb.FederationServiceClient.AddUserAccounts,
-			&samlpb.AddFederatedUserAccountsRequest{FederationId: parentID, NameIds: []string{n.Name}})
+			&samlpb.AddFederatedUserAccountsRequest{FederationId: parentID, NameIds: []string{node.Name}})
 		if err != nil {
 			return "", err
 		}
@@ -162,7 +162,7 @@ func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, a
 		}
 		return added.GetUserAccounts()[0].GetId(), nil
 	}
-	return "", fmt.Errorf("%s cannot be created", n)
+	return "", fmt.Errorf("%s cannot be created", node)
 }
 
 // expiryOf returns when a service account expires, or nil if it never does.
@@ -201,48 +201,48 @@ func (f fileServer) setQuotas(ctx context.Context, n *iamfile.Node) error {
 	return nil
 }
 
-// update changes the given fields of n to their declared values.
-func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string) error {
-	action := "updating " + n.String()
+// update changes the given fields of node to their declared values.
+func (f fileServer) update(ctx context.Context, node *iamfile.Node, fields []string) error {
+	action := "updating " + node.String()
 	mask := &fieldmaskpb.FieldMask{Paths: fields}
-	description := n.Text("description")
-	labels := n.Map("labels")
+	description := node.Text("description")
+	labels := node.Map("labels")
 
 	var err error
-	switch n.Kind {
+	switch node.Kind {
 	case iamfile.Organization:
 		_, err = callOperation(ctx, f.Servers, action, newOrganizations, ompb.OrganizationServiceClient.Update,
-			&ompb.UpdateOrganizationRequest{OrganizationId: n.ID, UpdateMask: mask, Title: n.Text("title"), Description: description, Labels: labels})
+			&ompb.UpdateOrganizationRequest{OrganizationId: node.ID, UpdateMask: mask, Title: node.Text("title"), Description: description, Labels: labels})
 	case iamfile.Cloud:
 		_, err = callOperation(ctx, f.Servers, action, newClouds, rmpb.CloudServiceClient.Update,
-			&rmpb.UpdateCloudRequest{CloudId: n.ID, UpdateMask: mask, Description: description, Labels: labels})
+			&rmpb.UpdateCloudRequest{CloudId: node.ID, UpdateMask: mask, Description: description, Labels: labels})
 	case iamfile.Folder:
 		_, err = callOperation(ctx, f.Servers, action, newFolders, rmpb.FolderServiceClient.Update,
-			&rmpb.UpdateFolderRequest{FolderId: n.ID, UpdateMask: mask, Description: description, Labels: labels})
+			&rmpb.UpdateFolderRequest{FolderId: node.ID, UpdateMask: mask, Description: description, Labels: labels})
 	case iamfile.Group:
 		_, err = callOperation(ctx, f.Servers, action, newGroups, ompb.GroupServiceClient.Update,
-			&ompb.UpdateGroupRequest{GroupId: n.ID, UpdateMask: mask, Description: description, Labels: labels})
+			&ompb.UpdateGroupRequest{GroupId: node.ID, UpdateMask: mask, Description: description, Labels: labels})
 	case iamfile.Role:
 		_, err = callMutation(ctx, f.Servers, action, newAdmin, iamv1.AdminServiceClient.UpdateRole,
-			&iamv1.UpdateRoleRequest{RoleId: n.ID, UpdateMask: mask, Description: description, Permissions: n.List("permissions")})
+			&iamv1.UpdateRoleRequest{RoleId: node.ID, UpdateMask: mask, Description: description, Permissions: node.List("permissions")})
 	case iamfile.Account:
-		r := &iampb.UpdateServiceAccountRequest{ServiceAccountId: n.ID, UpdateMask: mask, Description: description, Labels: labels}
-		r.ExpiresAt, err = expiryOf(n)
+		r := &iampb.UpdateServiceAccountRequest{ServiceAccountId: node.ID, UpdateMask: mask, Description: description, Labels: labels}
+		r.ExpiresAt, err = expiryOf(node)
 		if err == nil {
 			_, err = callOperation(ctx, f.Servers, action, newAccounts, iampb.ServiceAccountServiceClient.Update, r)
 		}
 	case iamfile.WorkloadFederation:
 		_, err = callOperation(ctx, f.Servers, action, newWorkloadFederations, oidcpb.FederationServiceClient.Update, &oidcpb.UpdateFederationRequest{
-			FederationId: n.ID,
+			FederationId: node.ID,
 			UpdateMask:   mask,
 			Description:  description,
 			Labels:       labels,
-			JwksUrl:      n.Text("jwks_url"),
-			Audiences:    n.List("audiences"),
-			Disabled:     n.Bool("disabled"),
+			JwksUrl:      node.Text("jwks_url"),
+			Audiences:    node.List("audiences"),
+			Disabled:     node.Bool("disabled"),
 		})
 	case iamfile.Federation:
-		err = f.updateFederation(ctx, n, fields)
+		err = f.updateFederation(ctx, node, fields)
 	}
 	return err
 }

@@ -26,12 +26,12 @@ func (f fileServer) setProvider(ctx context.Context, step *iamfile.Step) error {
 // It fails if a required client secret is missing from the environment. It also fails if the step changes an
 // existing provider while turning on create_users or ignore_case.
 func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, error) {
-	n := step.Node
-	if n.Kind != iamfile.Federation {
+	node := step.Node
+	if node.Kind != iamfile.Federation {
 		return nil, nil
 	}
 
-	createsProvider := step.Action == iamfile.Create && n.Text("issuer") != ""
+	createsProvider := step.Action == iamfile.Create && node.Text("issuer") != ""
 	// changes reports whether the step sets any of the given fields. A step that creates a federation with an
 	// issuer sets every field.
 	changes := func(fields ...string) bool {
@@ -43,30 +43,30 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 
 	// Reject loosening a federation's settings while changing its provider. The federation is written first,
 	// so the old provider would briefly be active with the looser settings.
-	oldIssuer, _ := n.Current["issuer"].(string) // A new federation has no fields yet.
+	oldIssuer, _ := node.Current["issuer"].(string) // A new federation has no fields yet.
 	for _, field := range []string{"create_users", "ignore_case"} {
-		if oldIssuer != "" && changes(field) && n.Bool(field) {
-			return nil, fmt.Errorf("%s: apply the change of its identity provider first, and turn on %s in a second run", n, field)
+		if oldIssuer != "" && changes(field) && node.Bool(field) {
+			return nil, fmt.Errorf("%s: apply the change of its identity provider first, and turn on %s in a second run", node, field)
 		}
 	}
 
 	// The request replaces the whole provider, using values read during planning for any fields that the file
 	// omits. Include the generation from that read, so that the request cannot overwrite a concurrent change.
-	generation, _ := n.Current["generation"].(int64)
+	generation, _ := node.Current["generation"].(int64)
 	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: &iamv1.IdentityProvider{
-		Issuer:          n.Text("issuer"),
-		ClientIds:       n.List("client_ids"),
-		NameClaim:       n.Text("name_claim"),
-		GroupsClaim:     n.Text("groups_claim"),
-		TrustEmail:      n.Bool("trust_email"),
-		ConsoleClientId: n.Text("console_client_id"),
+		Issuer:          node.Text("issuer"),
+		ClientIds:       node.List("client_ids"),
+		NameClaim:       node.Text("name_claim"),
+		GroupsClaim:     node.Text("groups_claim"),
+		TrustEmail:      node.Bool("trust_email"),
+		ConsoleClientId: node.Text("console_client_id"),
 		Generation:      generation,
 	}}
 
-	hasSecret, isListed := n.Declared.Fields["has_console_client_secret"].(bool)
+	hasSecret, isListed := node.Declared.Fields["has_console_client_secret"].(bool)
 	// A secret is valid for only one client at one issuer, so a different client needs a new secret. If
 	// console_client_id is not set, the console's client is the first entry of client_ids.
-	changesClient := changes("issuer", "console_client_id") || (changes("client_ids") && n.Text("console_client_id") == "")
+	changesClient := changes("issuer", "console_client_id") || (changes("client_ids") && node.Text("console_client_id") == "")
 	switch {
 	case isListed && !hasSecret:
 		// An empty secret removes the stored secret.
@@ -74,10 +74,10 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 	case isListed && (changesClient || changes("has_console_client_secret")):
 		// Derive the name of the environment variable from the federation's path. If a file could choose the
 		// name, its author could send any secret of a CI job to an issuer that they control.
-		name := "PEMBA_CONSOLE_CLIENT_SECRET_" + strings.ToUpper(strings.NewReplacer("/", "_", "-", "_").Replace(n.Path()))
+		name := "PEMBA_CONSOLE_CLIENT_SECRET_" + strings.ToUpper(strings.NewReplacer("/", "_", "-", "_").Replace(node.Path()))
 		secret := strings.TrimSpace(os.Getenv(name))
 		if secret == "" {
-			return nil, fmt.Errorf("%s: %s needs the secret of the console's client; set the variable %s", n.Declared.Position, n, name)
+			return nil, fmt.Errorf("%s: %s needs the secret of the console's client; set the variable %s", node.Declared.Position, node, name)
 		}
 		r.ConsoleClientSecret = &secret
 	}

@@ -88,8 +88,8 @@ func nodeOf(m resourceMessage) *iamfile.Node {
 }
 
 // Children implements iamfile.Server.
-func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Kind) ([]*iamfile.Node, error) {
-	switch k {
+func (f fileServer) Children(ctx context.Context, parent *iamfile.Node, kind *iamfile.Kind) ([]*iamfile.Node, error) {
+	switch kind {
 	case iamfile.Organization:
 		return fetchNodes(func(token string) ([]*ompb.Organization, string, error) {
 			r, err := newOrganizations(f).List(ctx, &ompb.ListOrganizationsRequest{PageSize: pageSize, PageToken: token})
@@ -100,10 +100,10 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 			return out
 		})
 	case iamfile.Cloud:
-		return f.clouds(ctx, n.ID)
+		return f.clouds(ctx, parent.ID)
 	case iamfile.Folder:
 		return fetchNodes(func(token string) ([]*rmpb.Folder, string, error) {
-			r, err := newFolders(f).List(ctx, &rmpb.ListFoldersRequest{CloudId: n.ID, PageSize: pageSize, PageToken: token})
+			r, err := newFolders(f).List(ctx, &rmpb.ListFoldersRequest{CloudId: parent.ID, PageSize: pageSize, PageToken: token})
 			return r.GetFolders(), r.GetNextPageToken(), err
 		}, func(m *rmpb.Folder) *iamfile.Node {
 			out := nodeOf(m)
@@ -112,7 +112,7 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 		})
 	case iamfile.Account:
 		return fetchNodes(func(token string) ([]*iampb.ServiceAccount, string, error) {
-			r, err := newAccounts(f).List(ctx, &iampb.ListServiceAccountsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
+			r, err := newAccounts(f).List(ctx, &iampb.ListServiceAccountsRequest{FolderId: parent.ID, PageSize: pageSize, PageToken: token})
 			return r.GetServiceAccounts(), r.GetNextPageToken(), err
 		}, func(m *iampb.ServiceAccount) *iamfile.Node {
 			out := nodeOf(m)
@@ -121,7 +121,7 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 		})
 	case iamfile.WorkloadFederation:
 		return fetchNodes(func(token string) ([]*oidcpb.Federation, string, error) {
-			r, err := newWorkloadFederations(f).List(ctx, &oidcpb.ListFederationsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
+			r, err := newWorkloadFederations(f).List(ctx, &oidcpb.ListFederationsRequest{FolderId: parent.ID, PageSize: pageSize, PageToken: token})
 			return r.GetFederations(), r.GetNextPageToken(), err
 		}, func(m *oidcpb.Federation) *iamfile.Node {
 			out := nodeOf(m)
@@ -132,28 +132,28 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 			return out
 		})
 	}
-	return f.subjectsAndRoles(ctx, n.ID, k)
+	return f.subjectsAndRoles(ctx, parent.ID, kind)
 }
 
 // subjectsAndRoles implements Children for groups, roles, users and federations, given the ID of their
 // parent.
-func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.Kind) ([]*iamfile.Node, error) {
-	switch k {
+func (f fileServer) subjectsAndRoles(ctx context.Context, parentID string, kind *iamfile.Kind) ([]*iamfile.Node, error) {
+	switch kind {
 	case iamfile.Group:
 		return fetchNodes(func(token string) ([]*ompb.Group, string, error) {
-			r, err := newGroups(f).List(ctx, &ompb.ListGroupsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := newGroups(f).List(ctx, &ompb.ListGroupsRequest{OrganizationId: parentID, PageSize: pageSize, PageToken: token})
 			return r.GetGroups(), r.GetNextPageToken(), err
 		}, func(m *ompb.Group) *iamfile.Node { return nodeOf(m) })
 	case iamfile.Role:
 		return fetchNodes(func(token string) ([]*iamv1.Role, string, error) {
-			r, err := newAdmin(f).ListRoles(ctx, &iamv1.ListRolesRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := newAdmin(f).ListRoles(ctx, &iamv1.ListRolesRequest{OrganizationId: parentID, PageSize: pageSize, PageToken: token})
 			return r.GetRoles(), r.GetNextPageToken(), err
 		}, func(m *iamv1.Role) *iamfile.Node {
 			return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Current: iamfile.Fields{"description": m.GetDescription()}}
 		})
 	case iamfile.User:
 		return fetchNodes(func(token string) ([]*iamv1.User, string, error) {
-			r, err := newAdmin(f).ListUsers(ctx, &iamv1.ListUsersRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := newAdmin(f).ListUsers(ctx, &iamv1.ListUsersRequest{OrganizationId: parentID, PageSize: pageSize, PageToken: token})
 			return r.GetUsers(), r.GetNextPageToken(), err
 		}, func(m *iamv1.User) *iamfile.Node {
 			if m.GetType() != string(iam.UserAccount) {
@@ -164,7 +164,7 @@ func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.
 		})
 	case iamfile.Federation:
 		return fetchNodes(func(token string) ([]*samlpb.Federation, string, error) {
-			r, err := newFederations(f).List(ctx, &samlpb.ListFederationsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := newFederations(f).List(ctx, &samlpb.ListFederationsRequest{OrganizationId: parentID, PageSize: pageSize, PageToken: token})
 			return r.GetFederations(), r.GetNextPageToken(), err
 		}, func(m *samlpb.Federation) *iamfile.Node {
 			out := nodeOf(m)
@@ -175,13 +175,13 @@ func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.
 		})
 	case iamfile.FederatedUser:
 		return fetchNodes(func(token string) ([]*ompb.UserAccount, string, error) {
-			r, err := newFederations(f).ListUserAccounts(ctx, &samlpb.ListFederatedUserAccountsRequest{FederationId: id, PageSize: pageSize, PageToken: token})
+			r, err := newFederations(f).ListUserAccounts(ctx, &samlpb.ListFederatedUserAccountsRequest{FederationId: parentID, PageSize: pageSize, PageToken: token})
 			return r.GetUserAccounts(), r.GetNextPageToken(), err
 		}, func(m *ompb.UserAccount) *iamfile.Node {
 			return &iamfile.Node{ID: m.GetId(), Name: m.GetSamlUserAccount().GetNameId()}
 		})
 	}
-	return nil, fmt.Errorf("unknown section %s", k.Section)
+	return nil, fmt.Errorf("unknown section %s", kind.Section)
 }
 
 // clouds reads the clouds of an organization. The Cloud message does not show whether a deletion is

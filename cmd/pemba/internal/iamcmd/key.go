@@ -126,7 +126,7 @@ type keyOptions struct {
 }
 
 func newKeyCreateCommand(env *cli.Env) *cobra.Command {
-	o := &keyOptions{bits: 2048}
+	options := &keyOptions{bits: 2048}
 	cmd := authenticatedCommand(env, nil, &cobra.Command{
 		Use:   "create [--service-account ACCOUNT] [--type TYPE]",
 		Short: "Create a key for a service account",
@@ -142,35 +142,35 @@ func newKeyCreateCommand(env *cli.Env) *cobra.Command {
   pemba iam key create --service-account ci --type api --scopes pemba.services
   (umask 077; echo "[ci]"; pemba iam key create --service-account ci --type static) >> ~/.aws/credentials`,
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		switch o.typ {
+		switch options.typ {
 		case authorizedKey:
-			return o.createAuthorized(ctx, env.IO, s)
+			return options.createAuthorized(ctx, env.IO, s)
 		case apiKey:
-			return o.createAPIKey(ctx, env.IO, s)
+			return options.createAPIKey(ctx, env.IO, s)
 		case staticKey:
-			return o.createStatic(ctx, env.IO, s)
+			return options.createStatic(ctx, env.IO, s)
 		case ephemeralKey:
-			return o.createEphemeral(ctx, env.IO, s)
+			return options.createEphemeral(ctx, env.IO, s)
 		}
-		return fmt.Errorf("--type %q: expected authorized, api, static or ephemeral", o.typ)
+		return fmt.Errorf("--type %q: expected authorized, api, static or ephemeral", options.typ)
 	})
-	o.cmd = cmd
+	options.cmd = cmd
 
 	f := cmd.Flags()
-	accountArg.addFlag(cmd, &o.account, "service-account", "the service %s (default: the caller)")
-	f.StringVar(&o.typ, "type", authorizedKey, "`TYPE` of the key: authorized, api, static or ephemeral")
-	addDescriptionFlag(cmd, &o.description)
+	accountArg.addFlag(cmd, &options.account, "service-account", "the service %s (default: the caller)")
+	f.StringVar(&options.typ, "type", authorizedKey, "`TYPE` of the key: authorized, api, static or ephemeral")
+	addDescriptionFlag(cmd, &options.description)
 
-	f.StringVar(&o.out, "out", "", "new `FILE` for the key")
-	f.Var(&o.bits, "bits", "key size: 2048 or 4096")
+	f.StringVar(&options.out, "out", "", "new `FILE` for the key")
+	f.Var(&options.bits, "bits", "key size: 2048 or 4096")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: authorizedKey}, "out", "bits")
 
-	f.StringSliceVar(&o.scopes, "scopes", nil, "`SCOPES` that limit what the key can be used for; \"pemba iam catalog scopes\" lists them")
-	o.addExpiry(cmd)
+	f.StringSliceVar(&options.scopes, "scopes", nil, "`SCOPES` that limit what the key can be used for; \"pemba iam catalog scopes\" lists them")
+	options.addExpiry(cmd)
 	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: apiKey}, "scopes", "expires-at")
 
-	f.StringVar(&o.session, "session", "pemba", "`NAME` of the session, which services can log")
-	f.DurationVar(&o.lifetime, "duration", 0, "expire the key after this `DURATION`, at least 15m (default: as long as the IAM token)")
+	f.StringVar(&options.session, "session", "pemba", "`NAME` of the session, which services can log")
+	f.DurationVar(&options.lifetime, "duration", 0, "expire the key after this `DURATION`, at least 15m (default: as long as the IAM token)")
 	cli.OnlyWith(cmd, cli.Setting{Flag: "type", Value: ephemeralKey}, "session", "duration")
 	return cmd
 }

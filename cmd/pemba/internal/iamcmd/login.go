@@ -99,17 +99,17 @@ func newLogoutCommand(env *cli.Env) *cobra.Command {
 
 // runLogin signs a person in at the identity provider, exchanges the resulting ID token for a pemba refresh
 // token, and stores the refresh token in the login file.
-func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions) error {
-	if err := env.CheckTransport("ID token", s.Addrs); err != nil {
+func runLogin(ctx context.Context, env *cli.Env, servers *cli.Servers, options *loginOptions) error {
+	if err := env.CheckTransport("ID token", servers.Addrs); err != nil {
 		return err
 	}
-	file, err := o.identity.loginPath()
+	file, err := options.identity.loginPath()
 	if err != nil {
 		return err
 	}
 
 	// Find the identity provider and its endpoints.
-	found, err := providerOf(ctx, s, &iamv1.GetIdentityProviderRequest{FederationId: o.federation})
+	found, err := providerOf(ctx, servers, &iamv1.GetIdentityProviderRequest{FederationId: options.federation})
 	if err != nil {
 		return err
 	}
@@ -120,16 +120,16 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 		return fmt.Errorf("issuer %s: %w", provider.GetIssuer(), err)
 	}
 	endpoint := oauth2.Endpoint{AuthURL: issuer.AuthURL, TokenURL: issuer.TokenURL, DeviceAuthURL: issuer.DeviceAuthURL, AuthStyle: oauth2.AuthStyleInParams}
-	config := &oauth2.Config{ClientID: provider.GetClientIds()[0], ClientSecret: o.clientSecret, Endpoint: endpoint, Scopes: o.scopesAt(issuer)}
+	config := &oauth2.Config{ClientID: provider.GetClientIds()[0], ClientSecret: options.clientSecret, Endpoint: endpoint, Scopes: options.scopesAt(issuer)}
 
 	// Let the person sign in.
 	signInCtx, cancel := context.WithTimeoutCause(context.WithValue(ctx, oauth2.HTTPClient, client), signInTimeout, errSignInTimeout)
 	defer cancel()
 	var token *oauth2.Token
-	if o.device {
+	if options.device {
 		token, err = signInWithDevice(signInCtx, env.IO, config)
 	} else {
-		token, err = signInWithBrowser(signInCtx, env.IO, config, o.callbackPort)
+		token, err = signInWithBrowser(signInCtx, env.IO, config, options.callbackPort)
 	}
 	if err != nil {
 		return fmt.Errorf("sign in at %s: %w", provider.GetIssuer(), err)
@@ -144,15 +144,15 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 		// The server needs the access token for claims that only the issuer's UserInfo endpoint returns.
 		"access_token": {token.AccessToken},
 	}
-	if o.federation != "" {
-		form.Set("audience", o.federation)
+	if options.federation != "" {
+		form.Set("audience", options.federation)
 	}
-	reply, err := requestToken(ctx, env, s, form)
+	reply, err := requestToken(ctx, env, servers, form)
 	if err != nil {
 		return err
 	}
 
-	l := &login{file: file, Servers: s.Addrs, RefreshToken: reply.RefreshToken}
+	l := &login{file: file, Servers: servers.Addrs, RefreshToken: reply.RefreshToken}
 	if err := l.write(); err != nil {
 		return err
 	}

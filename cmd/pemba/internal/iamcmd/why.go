@@ -40,7 +40,7 @@ type whyOptions struct {
 }
 
 func newWhyCommand(env *cli.Env) *cobra.Command {
-	o := &whyOptions{}
+	options := &whyOptions{}
 	cmd := &cobra.Command{
 		Use:   "why",
 		Short: "Check whether a caller has a permission or a role on a resource, and explain why",
@@ -62,9 +62,9 @@ works within the history retention period.`,
   pemba iam why --log-line "$(tail -n 1 decisions.log)"`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			switch {
-			case o.token != "" && len(args) == 3:
+			case options.token != "" && len(args) == 3:
 				return cli.UsageError(cmd, "use only one of SUBJECT and --token")
-			case o.line == "":
+			case options.line == "":
 				return betweenArgs(2, 3)(cmd, args)
 			case len(args) > 0:
 				return cli.UsageError(cmd, "--log-line has the query, so omit the arguments; put the line in single quotes")
@@ -75,18 +75,18 @@ works within the history retention period.`,
 
 	whyArguments.declare(cmd)
 	serverKeyCommand(env, cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
-		if err := o.identity.resolver(ctx, env).commandLine(cmd, whyArguments, args); err != nil {
+		if err := options.identity.resolver(ctx, env).commandLine(cmd, whyArguments, args); err != nil {
 			return err
 		}
-		if o.line != "" {
-			return o.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return runWhyLine(ctx, env.IO, s, o.line) })
+		if options.line != "" {
+			return options.identity.call(ctx, env, func(ctx context.Context, s *cli.Servers) error { return runWhyLine(ctx, env.IO, s, options.line) })
 		}
-		return o.run(ctx, env, s, args)
+		return options.run(ctx, env, s, args)
 	})
 
-	o.identity.add(cmd)
-	cmd.Flags().StringVar(&o.line, "log-line", "", "explain the decision in this `LINE` of a decision log; \"-\" reads it from standard input")
-	addTokenFlag(cmd, &o.token)
+	options.identity.add(cmd)
+	cmd.Flags().StringVar(&options.line, "log-line", "", "explain the decision in this `LINE` of a decision log; \"-\" reads it from standard input")
+	addTokenFlag(cmd, &options.token)
 	return cmd
 }
 

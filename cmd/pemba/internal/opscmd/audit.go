@@ -27,7 +27,7 @@ import (
 
 // NewAuditCommand returns the command "pemba audit".
 func NewAuditCommand(env *cli.Env) *cobra.Command {
-	o := &auditOptions{env: env}
+	options := &auditOptions{env: env}
 	cmd := env.AddClientFlags(&cobra.Command{
 		Use:   "audit",
 		Short: "Print the audit trail of all changes and rejected calls",
@@ -52,24 +52,24 @@ contains all changes, and the calls that this node rejected.`,
 	})
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if o.dir != "" {
+		if options.dir != "" {
 			if err := cli.RejectFlags(cmd, "with --data-dir", append(cli.ConnectionFlags, "follow")...); err != nil {
 				return err
 			}
-			return o.readDir(cmd.Context())
+			return options.readDir(cmd.Context())
 		}
-		return env.WithServers(o.run)(cmd, args)
+		return env.WithServers(options.run)(cmd, args)
 	}
 
 	f := cmd.Flags()
-	f.Var(&o.since, "since", "only records at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
-	f.Var(&o.until, "until", "only records before this `TIME`")
-	f.StringVar(&o.caller, "caller", "", "only records for this `CALLER`: the name of a key or certificate, or an IAM subject")
-	f.StringVar(&o.object, "object", "", "only writes whose tuples or checks have this object or subject, `TYPE:ID`")
-	f.StringVar(&o.tenant, "tenant", "", "only records of the tenant with this `NAME`; _iam has the IAM data, _pemba the members (default: all)")
-	f.StringVar(&o.cursor, "cursor", "", "only records after this `CURSOR`")
-	f.BoolVar(&o.follow, "follow", false, "print new records as they are written, until Ctrl-C")
-	f.StringVar(&o.dir, "data-dir", "", "read the data `DIRECTORY` of a stopped node instead of querying a server")
+	f.Var(&options.since, "since", "only records at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
+	f.Var(&options.until, "until", "only records before this `TIME`")
+	f.StringVar(&options.caller, "caller", "", "only records for this `CALLER`: the name of a key or certificate, or an IAM subject")
+	f.StringVar(&options.object, "object", "", "only writes whose tuples or checks have this object or subject, `TYPE:ID`")
+	f.StringVar(&options.tenant, "tenant", "", "only records of the tenant with this `NAME`; _iam has the IAM data, _pemba the members (default: all)")
+	f.StringVar(&options.cursor, "cursor", "", "only records after this `CURSOR`")
+	f.BoolVar(&options.follow, "follow", false, "print new records as they are written, until Ctrl-C")
+	f.StringVar(&options.dir, "data-dir", "", "read the data `DIRECTORY` of a stopped node instead of querying a server")
 	return cmd
 }
 
@@ -207,66 +207,66 @@ func gapText(r *audit.Record) string {
 
 // recordText formats an audit record for display. It escapes the fields that API clients control, so that a
 // client cannot forge what looks like another record.
-func recordText(record *audit.Record) cli.Text {
-	r := new(*record)
-	r.Caller = cli.Escape(r.Caller, "")
-	r.Message = cli.Escape(r.Message, "")
+func recordText(original *audit.Record) cli.Text {
+	record := new(*original)
+	record.Caller = cli.Escape(record.Caller, "")
+	record.Message = cli.Escape(record.Message, "")
 
-	var b strings.Builder
-	fmt.Fprintf(&b, "%s ", r.Time.Format("2006-01-02T15:04:05.000Z07:00"))
-	switch r.Kind {
+	var out strings.Builder
+	fmt.Fprintf(&out, "%s ", record.Time.Format("2006-01-02T15:04:05.000Z07:00"))
+	switch record.Kind {
 	case audit.Gap:
-		return cli.Join(b.String(), cli.Caution.Text(gapText(r)), "\n")
+		return cli.Join(out.String(), cli.Caution.Text(gapText(record)), "\n")
 	case audit.Replica, audit.Export, audit.Backup, audit.Credential:
-		fmt.Fprintf(&b, "%s from %s: %s %s%s\n", r.Caller, cmp.Or(r.Address, r.Node), r.Kind, cmp.Or(r.Message, r.Tenant, "of the cluster"), repeatedText(r))
-		return cli.Plain.Text(b.String())
+		fmt.Fprintf(&out, "%s from %s: %s %s%s\n", record.Caller, cmp.Or(record.Address, record.Node), record.Kind, cmp.Or(record.Message, record.Tenant, "of the cluster"), repeatedText(record))
+		return cli.Plain.Text(out.String())
 	case audit.KeysFile:
-		fmt.Fprintf(&b, "keys file of %s: %s\n", r.Node, r.Message)
-		return cli.Plain.Text(b.String())
+		fmt.Fprintf(&out, "keys file of %s: %s\n", record.Node, record.Message)
+		return cli.Plain.Text(out.String())
 	case audit.Rejected:
 		// When too many calls are rejected, the server logs only a count. Such a record may have no caller,
 		// address or method.
-		text := cli.Join(b.String(), cmp.Or(r.Caller, "a caller"), " from ", cmp.Or(r.Address, "some address"), " was ", cli.Bad.Text("rejected"),
-			" by ", r.Node, ": ", cmp.Or(r.Method, "some method"), " ", r.Code)
-		if r.Message != "" {
-			text = cli.Join(text, ", ", r.Message)
+		text := cli.Join(out.String(), cmp.Or(record.Caller, "a caller"), " from ", cmp.Or(record.Address, "some address"), " was ", cli.Bad.Text("rejected"),
+			" by ", record.Node, ": ", cmp.Or(record.Method, "some method"), " ", record.Code)
+		if record.Message != "" {
+			text = cli.Join(text, ", ", record.Message)
 		}
-		return cli.Join(text, repeatedText(r), "\n")
+		return cli.Join(text, repeatedText(record), "\n")
 	}
 
-	b.WriteString(r.Caller)
-	if r.Address != "" {
-		b.WriteString(" from " + r.Address)
+	out.WriteString(record.Caller)
+	if record.Address != "" {
+		out.WriteString(" from " + record.Address)
 	}
-	if r.Kind == audit.TimeChange {
-		fmt.Fprintf(&b, ": %s, revision %d\n", r.Message, r.Revision)
-		return cli.Plain.Text(b.String())
-	}
-
-	fmt.Fprintf(&b, ": %s %s, revision %d\n", kindTexts[r.Kind], r.Tenant, r.Revision)
-	for _, check := range r.Checks {
-		b.WriteString("  authorized by " + cli.Escape(check, "") + "\n")
-	}
-	if r.Reason != "" {
-		b.WriteString("  reason " + cli.Escape(r.Reason, "") + "\n")
-	}
-	if r.IsMetadataCut {
-		b.WriteString("  metadata (cut) " + cli.Escape(r.Metadata, "") + "\n")
-	} else if r.Metadata != "" {
-		b.WriteString("  metadata " + cli.Escape(r.Metadata, "") + "\n")
-	}
-	if r.TokenAfter != "" {
-		fmt.Fprintf(&b, "  tokens %s %s\n", r.TokenBefore, r.TokenAfter)
+	if record.Kind == audit.TimeChange {
+		fmt.Fprintf(&out, ": %s, revision %d\n", record.Message, record.Revision)
+		return cli.Plain.Text(out.String())
 	}
 
-	text := cli.Plain.Text(b.String())
-	for _, c := range r.Deleted {
+	fmt.Fprintf(&out, ": %s %s, revision %d\n", kindTexts[record.Kind], record.Tenant, record.Revision)
+	for _, check := range record.Checks {
+		out.WriteString("  authorized by " + cli.Escape(check, "") + "\n")
+	}
+	if record.Reason != "" {
+		out.WriteString("  reason " + cli.Escape(record.Reason, "") + "\n")
+	}
+	if record.IsMetadataCut {
+		out.WriteString("  metadata (cut) " + cli.Escape(record.Metadata, "") + "\n")
+	} else if record.Metadata != "" {
+		out.WriteString("  metadata " + cli.Escape(record.Metadata, "") + "\n")
+	}
+	if record.TokenAfter != "" {
+		fmt.Fprintf(&out, "  tokens %s %s\n", record.TokenBefore, record.TokenAfter)
+	}
+
+	text := cli.Plain.Text(out.String())
+	for _, c := range record.Deleted {
 		text = append(text, cli.Join("  ", cli.Bad.Text("- "+c), "\n")...)
 	}
-	for _, c := range r.Written {
+	for _, c := range record.Written {
 		text = append(text, cli.Join("  ", cli.Good.Text("+ "+c), "\n")...)
 	}
-	for _, line := range describeChanges(r) {
+	for _, line := range describeChanges(record) {
 		text = append(text, cli.Join("  ", cli.Escape(line, ""), "\n")...)
 	}
 	return text
@@ -301,55 +301,55 @@ var recordKinds = map[pb.AuditRecord_Kind]audit.Kind{
 }
 
 // recordFrom converts an audit record from its protobuf form to an audit.Record, in which tuples are strings.
-func recordFrom(p *pb.AuditRecord) audit.Record {
-	r := audit.Record{
-		ID:                 p.GetId(),
-		Kind:               recordKinds[p.GetKind()],
-		Time:               p.GetEventTime().AsTime(),
-		Revision:           p.GetRevision(),
-		Tenant:             p.GetTenant(),
-		Caller:             p.GetCaller(),
-		Address:            p.GetCallerAddress(),
-		RequestID:          p.GetRequestId(),
-		Records:            p.GetRecordKeys(),
-		Schema:             p.GetSchema(),
-		Event:              p.GetIamEvent(),
-		After:              p.GetGapStartRevision(),
-		TokenBefore:        p.GetStartToken(),
-		TokenAfter:         p.GetEndToken(),
-		Message:            p.GetTimeResetMessage(),
-		CorrelationID:      p.GetCorrelationId(),
-		Reason:             p.GetChangeReason(),
-		Metadata:           p.GetMetadataJson(),
-		IsMetadataCut:      p.GetKind() == pb.AuditRecord_KIND_WRITE && !p.GetMetadataComplete(),
-		HasOmittedContexts: p.GetKind() == pb.AuditRecord_KIND_WRITE && !p.GetContextsComplete(),
+func recordFrom(message *pb.AuditRecord) audit.Record {
+	record := audit.Record{
+		ID:                 message.GetId(),
+		Kind:               recordKinds[message.GetKind()],
+		Time:               message.GetEventTime().AsTime(),
+		Revision:           message.GetRevision(),
+		Tenant:             message.GetTenant(),
+		Caller:             message.GetCaller(),
+		Address:            message.GetCallerAddress(),
+		RequestID:          message.GetRequestId(),
+		Records:            message.GetRecordKeys(),
+		Schema:             message.GetSchema(),
+		Event:              message.GetIamEvent(),
+		After:              message.GetGapStartRevision(),
+		TokenBefore:        message.GetStartToken(),
+		TokenAfter:         message.GetEndToken(),
+		Message:            message.GetTimeResetMessage(),
+		CorrelationID:      message.GetCorrelationId(),
+		Reason:             message.GetChangeReason(),
+		Metadata:           message.GetMetadataJson(),
+		IsMetadataCut:      message.GetKind() == pb.AuditRecord_KIND_WRITE && !message.GetMetadataComplete(),
+		HasOmittedContexts: message.GetKind() == pb.AuditRecord_KIND_WRITE && !message.GetContextsComplete(),
 	}
 
-	for _, c := range p.GetChecks() {
+	for _, c := range message.GetChecks() {
 		check := &pb.Tuple{Object: c.GetObject(), Relation: c.GetPermission(), Subject: c.GetSubject()}
-		r.Checks = append(r.Checks, tuplepb.From(check).String())
+		record.Checks = append(record.Checks, tuplepb.From(check).String())
 	}
-	for _, t := range p.GetDeletedTuples() {
-		r.Deleted = append(r.Deleted, tuplepb.From(t).String())
+	for _, t := range message.GetDeletedTuples() {
+		record.Deleted = append(record.Deleted, tuplepb.From(t).String())
 	}
-	for _, t := range p.GetWrittenTuples() {
-		r.Written = append(r.Written, tuplepb.From(t).String())
+	for _, t := range message.GetWrittenTuples() {
+		record.Written = append(record.Written, tuplepb.From(t).String())
 	}
 
-	if c := p.GetKeysFile(); c != nil {
-		r.Node = c.GetNodeId()
-		r.Message = c.GetMessage()
+	if c := message.GetKeysFile(); c != nil {
+		record.Node = c.GetNodeId()
+		record.Message = c.GetMessage()
 	}
-	if c := p.GetCall(); c != nil {
-		r.Node = c.GetNodeId()
-		r.Method = c.GetMethod()
-		r.Code = c.GetCodeName()
-		r.Reason = c.GetErrorReason()
-		r.Message = c.GetMessage()
-		r.Count = int(c.GetCount())
+	if c := message.GetCall(); c != nil {
+		record.Node = c.GetNodeId()
+		record.Method = c.GetMethod()
+		record.Code = c.GetCodeName()
+		record.Reason = c.GetErrorReason()
+		record.Message = c.GetMessage()
+		record.Count = int(c.GetCount())
 		if c.GetLastTime() != nil {
-			r.Last = c.GetLastTime().AsTime()
+			record.Last = c.GetLastTime().AsTime()
 		}
 	}
-	return r
+	return record
 }

@@ -35,7 +35,7 @@ type forwardAuthCommand struct {
 // NewForwardAuthCommand returns "pemba forward-auth".
 func NewForwardAuthCommand(env *cli.Env) *cobra.Command {
 	const defaultTimeout = time.Second
-	f := &forwardAuthCommand{env: env}
+	auth := &forwardAuthCommand{env: env}
 	cmd := env.AddTenantFlags(&cobra.Command{
 		Use:   "forward-auth --routes FILE [--dry-run METHOD URL]",
 		Short: "Authorize requests for a gateway such as nginx, Traefik, Caddy or Envoy",
@@ -57,45 +57,45 @@ The command and its routes file are beta, and may change in a minor release.`,
 	})
 
 	flags := cmd.Flags()
-	flags.StringVar(&f.routes, "routes", "", "YAML `FILE` with the routes (required)")
-	flags.StringVar(&f.listen, "listen", "127.0.0.1:50060", "serve subrequests over plain HTTP on `HOST:PORT`")
-	flags.BoolVar(&f.allowPlaintext, "allow-plaintext", false, "allow a non-loopback address in --listen, although tokens arrive in plaintext")
-	flags.StringVar(&f.adminAddr, "admin-addr", "", "serve /metrics, /healthz and /readyz over plain HTTP on `HOST:PORT`")
-	flags.StringVar(&f.logFormat, "log-format", "text", "log `FORMAT`: text or json")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "print the route and the check for METHOD and URL without a server; exit with code 1 if the request is rejected")
+	flags.StringVar(&auth.routes, "routes", "", "YAML `FILE` with the routes (required)")
+	flags.StringVar(&auth.listen, "listen", "127.0.0.1:50060", "serve subrequests over plain HTTP on `HOST:PORT`")
+	flags.BoolVar(&auth.allowPlaintext, "allow-plaintext", false, "allow a non-loopback address in --listen, although tokens arrive in plaintext")
+	flags.StringVar(&auth.adminAddr, "admin-addr", "", "serve /metrics, /healthz and /readyz over plain HTTP on `HOST:PORT`")
+	flags.StringVar(&auth.logFormat, "log-format", "text", "log `FORMAT`: text or json")
+	flags.BoolVar(&auth.dryRun, "dry-run", false, "print the route and the check for METHOD and URL without a server; exit with code 1 if the request is rejected")
 
 	timeout := flags.Lookup("timeout")
 	timeout.DefValue, timeout.Usage = defaultTimeout.String(), "respond with 503 if a decision takes longer [$PEMBA_TIMEOUT]"
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
-		case f.routes == "":
+		case auth.routes == "":
 			return cli.UsageError(cmd, "--routes is required")
-		case f.dryRun && len(args) != 2, !f.dryRun && len(args) != 0:
+		case auth.dryRun && len(args) != 2, !auth.dryRun && len(args) != 0:
 			return cli.UsageError(cmd, "--dry-run, METHOD and URL must be used together")
 		}
 
-		data, err := os.ReadFile(f.routes)
+		data, err := os.ReadFile(auth.routes)
 		if err != nil {
 			return fmt.Errorf("--routes: %w", err)
 		}
-		if f.config, err = forwardauth.Parse(f.routes, data); err != nil {
+		if auth.config, err = forwardauth.Parse(auth.routes, data); err != nil {
 			return err
 		}
 
-		if f.dryRun {
+		if auth.dryRun {
 			unused := append([]string{"listen", "allow-plaintext", "admin-addr", "log-format", "tenant", "timeout"}, cli.ConnectionFlags...)
 			if err := cli.RejectFlags(cmd, "with --dry-run", unused...); err != nil {
 				return err
 			}
-			return f.printRoute(args[0], args[1])
+			return auth.printRoute(args[0], args[1])
 		}
 
 		// env.Timeout holds the default of the other commands, which is too long here.
 		if !timeout.Changed && os.Getenv(cli.EnvName("timeout")) == "" {
 			env.Timeout = defaultTimeout
 		}
-		return env.WithServers(f.serve)(cmd, args)
+		return env.WithServers(auth.serve)(cmd, args)
 	}
 	return cmd
 }

@@ -25,7 +25,7 @@ import (
 
 // NewReviewCommand returns "pemba review".
 func NewReviewCommand(env *cli.Env) *cobra.Command {
-	r := &reviewCommand{env: env}
+	command := &reviewCommand{env: env}
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "review OBJECT|SUBJECT|TYPE|--all",
 		Short: "Review who has which permission, why, since when and who granted it",
@@ -55,19 +55,19 @@ The command needs the read and check scopes, and audit for authors.`,
   pemba review document:salaries --csv > salaries.csv
   pemba review document:salaries --baseline salaries.csv`,
 		Args: cli.MaxArgs(1),
-	}, r.run)
+	}, command.run)
 
 	f := cmd.Flags()
-	f.BoolVar(&r.request.WholeTenant, "all", false, "review the whole tenant")
-	f.BoolVar(&r.request.AsSubject, "subject", false, "review what the argument has access to, even if it is also an object")
-	f.StringVar(&r.request.Permission, "permission", "", "review only the `PERMISSION` or relation with this name")
-	f.Uint32Var(&r.request.MaxRows, "limit", 0, "truncate the review after this many rows (default 250,000)")
-	f.BoolVar(&r.isSummary, "summary", false, "print the number of subjects or objects for each path, instead of the table")
-	f.BoolVar(&r.hasPaths, "paths", false, "also print the paths, and who wrote their first tuples")
-	f.StringVar(&r.filter, "match", "", "print only the access that has this `TEXT` in a name, a path or an author (case-insensitive)")
-	f.BoolVar(&r.isCSV, "csv", false, "print the review as CSV")
-	f.StringVar(&r.baseline, "baseline", "", "print what has changed since the review in this CSV `FILE`")
-	r.consistency.Add(cmd)
+	f.BoolVar(&command.request.WholeTenant, "all", false, "review the whole tenant")
+	f.BoolVar(&command.request.AsSubject, "subject", false, "review what the argument has access to, even if it is also an object")
+	f.StringVar(&command.request.Permission, "permission", "", "review only the `PERMISSION` or relation with this name")
+	f.Uint32Var(&command.request.MaxRows, "limit", 0, "truncate the review after this many rows (default 250,000)")
+	f.BoolVar(&command.isSummary, "summary", false, "print the number of subjects or objects for each path, instead of the table")
+	f.BoolVar(&command.hasPaths, "paths", false, "also print the paths, and who wrote their first tuples")
+	f.StringVar(&command.filter, "match", "", "print only the access that has this `TEXT` in a name, a path or an author (case-insensitive)")
+	f.BoolVar(&command.isCSV, "csv", false, "print the review as CSV")
+	f.StringVar(&command.baseline, "baseline", "", "print what has changed since the review in this CSV `FILE`")
+	command.consistency.Add(cmd)
 
 	cmd.MarkFlagsMutuallyExclusive("csv", "baseline", "summary", "paths")
 	cmd.MarkFlagsMutuallyExclusive("csv", "baseline", "summary", "match")

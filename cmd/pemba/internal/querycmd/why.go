@@ -28,7 +28,7 @@ type whyOptions struct {
 
 // NewWhyCommand returns the command "pemba why".
 func NewWhyCommand(env *cli.Env) *cobra.Command {
-	o := &whyOptions{}
+	options := &whyOptions{}
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "why OBJECT PERMISSION [SUBJECT]",
 		Short: "Explain why a subject is allowed or denied, and what would change that",
@@ -53,25 +53,25 @@ within the history retention period.`,
   pemba why page:salaries view user:emma --tree
   pemba why page:salaries view --depth 2
   pemba why --log-line "$(tail -n 1 decisions.log)"`,
-		Args: o.checkArgs,
+		Args: options.checkArgs,
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		switch len(args) {
 		case 0:
-			return o.explainLine(ctx, env, s)
+			return options.explainLine(ctx, env, s)
 		case 2:
-			return o.expand(ctx, env, s, args)
+			return options.expand(ctx, env, s, args)
 		}
-		return o.explain(ctx, env, s, args)
+		return options.explain(ctx, env, s, args)
 	})
 
 	flags := cmd.Flags()
-	flags.BoolVar(&o.audit, "audit", false, "also search the audit trail for who wrote each tuple, and when; needs permission to read it")
-	flags.BoolVar(&o.tree, "tree", false, "print the steps of the evaluation instead of the changes that would reverse it")
-	flags.StringVar(&o.line, "log-line", "", "explain the decision in this `LINE` of a decision log; - reads it from standard input")
-	flags.Int32Var(&o.depth, "depth", 0, "without a subject: levels of usersets and other objects to expand; 0 = only this object, negative = no limit")
-	flags.Uint32Var(&o.maxNodes, "max-nodes", 0, "without a subject: maximum number of nodes in the tree, up to 100,000 (default 10,000)")
-	o.contextFlags.add(cmd)
-	o.ConsistencyFlags.Add(cmd)
+	flags.BoolVar(&options.audit, "audit", false, "also search the audit trail for who wrote each tuple, and when; needs permission to read it")
+	flags.BoolVar(&options.tree, "tree", false, "print the steps of the evaluation instead of the changes that would reverse it")
+	flags.StringVar(&options.line, "log-line", "", "explain the decision in this `LINE` of a decision log; - reads it from standard input")
+	flags.Int32Var(&options.depth, "depth", 0, "without a subject: levels of usersets and other objects to expand; 0 = only this object, negative = no limit")
+	flags.Uint32Var(&options.maxNodes, "max-nodes", 0, "without a subject: maximum number of nodes in the tree, up to 100,000 (default 10,000)")
+	options.contextFlags.add(cmd)
+	options.ConsistencyFlags.Add(cmd)
 	return cmd
 }
 

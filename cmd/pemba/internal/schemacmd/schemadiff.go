@@ -21,7 +21,7 @@ import (
 )
 
 func newSchemaDiffCommand(env *cli.Env) *cobra.Command {
-	o := &diffOptions{}
+	options := &diffOptions{}
 	cmd := env.AddTenantFlags(&cobra.Command{
 		Use:   "diff [OLD] NEW",
 		Short: "Compare a schema with the current one",
@@ -64,14 +64,14 @@ check scopes.`,
 		},
 	})
 
-	o.add(cmd)
+	options.add(cmd)
 	env.AddFileFlags(cmd)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := cli.OneStdin(cmd, append([]string{o.queries}, args...)); err != nil {
+		if err := cli.OneStdin(cmd, append([]string{options.queries}, args...)); err != nil {
 			return err
 		}
-		if len(args) == 2 && o.wantsImpact() {
+		if len(args) == 2 && options.wantsImpact() {
 			return errors.New("--impact compares access to stored objects; omit OLD to ask a server")
 		}
 
@@ -79,10 +79,10 @@ check scopes.`,
 			if err := cli.RejectFlags(cmd, "with two files", append(cli.ConnectionFlags, "tenant", "at", "at-least", "latest", "queries")...); err != nil {
 				return err
 			}
-			return diffFiles(cmd.Context(), env.IO, args[0], args[1], &o.failOn)
+			return diffFiles(cmd.Context(), env.IO, args[0], args[1], &options.failOn)
 		}
 		return env.WithServers(func(ctx context.Context, s *cli.Servers, args []string) error {
-			return diffSchema(ctx, env, s, args[0], o)
+			return diffSchema(ctx, env, s, args[0], options)
 		})(cmd, args)
 	}
 	return cmd
@@ -111,7 +111,7 @@ func (o *diffOptions) add(cmd *cobra.Command) {
 func (o *diffOptions) wantsImpact() bool { return o.impact || o.impactTime != 0 || o.private != "" }
 
 // diffSchema compares the schema in the named file with the tenant's current schema.
-func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, o *diffOptions) error {
+func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, options *diffOptions) error {
 	file, err := env.ReadSchemaFile(ctx, name)
 	if err != nil {
 		return err
@@ -122,17 +122,17 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	}
 
 	source := file.Schema.Text
-	consistency, err := o.Message()
+	consistency, err := options.Message()
 	if err != nil {
 		return err
 	}
 	request := cli.DiffRequest(env.Tenant, file, consistency)
-	request.IncludeImpact, request.PrivatePermission = o.wantsImpact(), o.private
-	if o.impactTime != 0 {
-		request.ImpactTimeout = durationpb.New(o.impactTime)
+	request.IncludeImpact, request.PrivatePermission = options.wantsImpact(), options.private
+	if options.impactTime != 0 {
+		request.ImpactTimeout = durationpb.New(options.impactTime)
 		// The client divides its timeout among the servers. Extend it so that each server's share is long
 		// enough for the impact analysis.
-		s = s.WithTimeout(s.Timeout + o.impactTime*time.Duration(len(s.Addrs)))
+		s = s.WithTimeout(s.Timeout + options.impactTime*time.Duration(len(s.Addrs)))
 	}
 
 	reply, err := pb.NewSchemaServiceClient(s).DiffSchema(ctx, request)
@@ -141,8 +141,8 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	}
 
 	var replay *replayReport
-	if o.queries != "" {
-		replay, err = replayQueries(ctx, env, s, o.queries, source, reply)
+	if options.queries != "" {
+		replay, err = replayQueries(ctx, env, s, options.queries, source, reply)
 		if err != nil {
 			return err
 		}
@@ -151,13 +151,13 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 		return err
 	}
 
-	passes, err := o.failOn.passes(ctx, env.IO, file, reply)
+	passes, err := options.failOn.passes(ctx, env.IO, file, reply)
 	switch {
 	case err != nil:
 		return err
 	case !passes, replay != nil && len(replay.Differences) > 0:
 		return cli.ExitStatus(cli.ExitNo)
-	case o.wantsImpact() && !reply.GetImpact().GetComplete():
+	case options.wantsImpact() && !reply.GetImpact().GetComplete():
 		return cli.ExitStatus(cli.ExitInconclusive)
 	case len(reply.GetOrphanedTuples()) > 0, breaksConstraint(reply):
 		return cli.ExitStatus(cli.ExitNo)

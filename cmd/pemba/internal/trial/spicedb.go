@@ -56,28 +56,28 @@ func (s SpiceDB) Send(ctx context.Context, q Query) (Result, error) {
 	return response, f
 }
 
-func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, q Query) (response Result, err error) {
-	context, err := contextMessage(q.Context)
+func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, query Query) (response Result, err error) {
+	context, err := contextMessage(query.Context)
 	if err != nil {
 		return response, err
 	}
 
-	object := &v1.ObjectReference{ObjectType: q.Object.Type, ObjectId: q.Object.ID}
-	subject := &v1.SubjectReference{Object: &v1.ObjectReference{ObjectType: q.Subject.Type, ObjectId: q.Subject.ID}, OptionalRelation: q.Subject.Relation}
+	object := &v1.ObjectReference{ObjectType: query.Object.Type, ObjectId: query.Object.ID}
+	subject := &v1.SubjectReference{Object: &v1.ObjectReference{ObjectType: query.Subject.Type, ObjectId: query.Subject.ID}, OptionalRelation: query.Subject.Relation}
 	consistency := &v1.Consistency{Requirement: &v1.Consistency_MinimizeLatency{MinimizeLatency: true}}
-	if q.Consistency == FullyConsistent {
+	if query.Consistency == FullyConsistent {
 		consistency.Requirement = &v1.Consistency_FullyConsistent{FullyConsistent: true}
 	}
 
-	switch q.Op {
+	switch query.Op {
 	case bench.ListObjects:
 		stream, err := service.LookupResources(ctx, &v1.LookupResourcesRequest{
-			ResourceObjectType: q.Object.Type,
-			Permission:         q.Permission,
+			ResourceObjectType: query.Object.Type,
+			Permission:         query.Permission,
 			Subject:            subject,
 			Context:            context,
 			Consistency:        consistency,
-			OptionalLimit:      q.Limit,
+			OptionalLimit:      query.Limit,
 		})
 		if err == nil {
 			err = receiveAll(stream, func(m *v1.LookupResourcesResponse) error {
@@ -89,9 +89,9 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, q Q
 	case bench.ListSubjects:
 		stream, err := service.LookupSubjects(ctx, &v1.LookupSubjectsRequest{
 			Resource:                object,
-			Permission:              q.Permission,
-			SubjectObjectType:       q.Subject.Type,
-			OptionalSubjectRelation: q.Subject.Relation,
+			Permission:              query.Permission,
+			SubjectObjectType:       query.Subject.Type,
+			OptionalSubjectRelation: query.Subject.Relation,
 			Context:                 context,
 			Consistency:             consistency,
 		})
@@ -103,7 +103,7 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, q Q
 
 	reply, err := service.CheckPermission(ctx, &v1.CheckPermissionRequest{
 		Resource:    object,
-		Permission:  q.Permission,
+		Permission:  query.Permission,
 		Subject:     subject,
 		Context:     context,
 		Consistency: consistency,
