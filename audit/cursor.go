@@ -142,7 +142,8 @@ func (c *cursor) takeLine() (line []byte) {
 // load reads the next part. If there is a gap before that part, it sets head to a Gap record. It returns
 // false at the end of the log or after an error.
 func (c *cursor) load(ctx context.Context) bool {
-	at, isNewest := c.request.At, c.request.IsNewest
+	at := c.request.At
+	isNewest := c.request.IsNewest
 	if end := (position{at, lastIndex}); !isNewest && end.isAfter(c.mark) {
 		c.mark = end
 	}
@@ -168,7 +169,8 @@ func (c *cursor) load(ctx context.Context) bool {
 	}
 
 	if c.head != nil && c.isFilling() {
-		c.head, c.err = nil, ErrFilling
+		c.head = nil
+		c.err = ErrFilling
 		return false
 	}
 

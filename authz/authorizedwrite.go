@@ -229,7 +229,8 @@ func (w *authorizedWrite) command(ctx context.Context) (store.Command, error) {
 
 // evaluate returns the facts that justify all checks at v, or an error for the first check that is not allowed.
 func (w *authorizedWrite) evaluate(ctx context.Context, v store.View) (store.Facts, error) {
-	tn, ev := w.tenant, &w.evaluator
+	tn := w.tenant
+	ev := &w.evaluator
 	g, _, err := tn.graphOf(ctx, v)
 	if err != nil {
 		return store.Facts{}, err

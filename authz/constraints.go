@@ -275,7 +275,8 @@ func (tn *Tenant) requireNoCycles(ctx context.Context, v store.View) error {
 // update's position in the write, and t is its tuple.
 func rejectedUpdate(code store.Code, index int, t tuple.Tuple) *Error {
 	e := tupleError(graph.ConstraintError(code, t))
-	e.Field, e.Value = fmt.Sprintf("updates[%d].tuple", index), t.Key().String()
+	e.Field = fmt.Sprintf("updates[%d].tuple", index)
+	e.Value = t.Key().String()
 	if code == store.CodeNotSingle && store.FitsSingle(t) {
 		e.Fix = "use OPERATION_REPLACE (--replace in the CLI), or delete the old tuple in the same write"
 	}

@@ -131,7 +131,8 @@ func (tn *Tenant) resumePage(ctx context.Context, from string, p *page) error {
 		return otherTenant("cursor", from)
 	}
 
-	p.view, p.history = v, historyOf(tn.log.Source)
+	p.view = v
+	p.history = historyOf(tn.log.Source)
 	p.now = cur.Now
 	p.position = cur.Position
 	p.offset, p.hasOffset = cur.Offset, cur.HasOffset

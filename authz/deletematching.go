@@ -136,16 +136,20 @@ func filterTooBroad(f tuple.Filter) *Error {
 	var message, fix string
 	switch {
 	case strings.HasSuffix(f.IDPrefix, "*"):
-		message, fix = fmt.Sprintf(`the prefix %q ends in "*", which is an ordinary character`, f.IDPrefix), `omit the "*"`
+		message = fmt.Sprintf(`the prefix %q ends in "*", which is an ordinary character`, f.IDPrefix)
+		fix = `omit the "*"`
 	case f.HasBroadPrefix():
 		message = fmt.Sprintf(`the prefix %q does not end in a separator, so it also matches IDs such as %q`, f.IDPrefix, f.IDPrefix+"2")
 		fix = `end it with "/", ":" or "|"`
 	case f.Type == "" && f.ID+f.IDPrefix != "", f.SubjectType == "" && f.SubjectID != "":
-		message, fix = "the filter has an ID or a prefix without a type, so it matches every type", "set the type"
+		message = "the filter has an ID or a prefix without a type, so it matches every type"
+		fix = "set the type"
 	case f.Type == "" && (f.Relation != "" || f.SubjectType == ""):
-		message, fix = "the filter has a relation without an object, so it matches every object", "set the object's type and ID"
+		message = "the filter has a relation without an object, so it matches every object"
+		fix = "set the object's type and ID"
 	default:
-		message, fix = "the filter has a type without an ID, so it matches every ID of that type", "set the ID"
+		message = "the filter has a type without an ID, so it matches every ID of that type"
+		fix = "set the ID"
 		if f.Type != "" && f.ID+f.IDPrefix == "" {
 			fix += " or a prefix"
 		}
@@ -434,7 +438,8 @@ type deleter struct {
 // add adds a tuple to the batch. If the batch is full, add writes it first.
 func (d *deleter) add(ctx context.Context, t tuple.Tuple) error {
 	u := deletionOf(t)
-	size, batchSize := u.Size(), deleteBatch
+	size := u.Size()
+	batchSize := deleteBatch
 	if d.writes == 0 {
 		batchSize = maxAtomicDeletes
 	}
@@ -493,7 +498,9 @@ func (d *deleter) flush(ctx context.Context, requireNoNewMatch bool) error {
 	d.writes++
 	d.report.Deleted += uint64(max(len(d.batch)-d.uncounted-result.Counts.Unchanged, 0))
 	d.report.Token = result.Token
-	d.batch, d.size, d.uncounted = d.batch[:0], 0, 0
+	d.batch = d.batch[:0]
+	d.size = 0
+	d.uncounted = 0
 	return d.progress(d.report)
 }
 

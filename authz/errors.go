@@ -294,9 +294,11 @@ func tupleError(err error) *Error {
 			Err:     err,
 		}
 		if rejected.Kind == schema.NotSingle {
-			e.Reason, e.Detail = apierr.ConstraintViolation, apierr.Case("single_relation")
+			e.Reason = apierr.ConstraintViolation
+			e.Detail = apierr.Case("single_relation")
 		} else if rejected.Kind == schema.NotAcyclic {
-			e.Reason, e.Detail = apierr.ConstraintViolation, apierr.Case("acyclic_relation")
+			e.Reason = apierr.ConstraintViolation
+			e.Detail = apierr.Case("acyclic_relation")
 		}
 		return e
 	case errors.As(err, &field):
@@ -415,7 +417,9 @@ func nodeError(err error) *Error {
 	case is(commitlog.ErrStoreFull):
 		e := &Error{Reason: apierr.CapacityExceeded, Message: "the cluster's memory is almost full", Fix: "delete data, or raise --memory-limit", Err: err}
 		if full, ok := errors.AsType[*commitlog.StoreFullError](err); ok {
-			e.Reason, e.Message, e.Fix = full.Reason(), full.Message, full.Fix
+			e.Reason = full.Reason()
+			e.Message = full.Message
+			e.Fix = full.Fix
 		}
 		if e.Reason == apierr.TenantQuotaExceeded {
 			e.Field = "tenant"

@@ -66,7 +66,9 @@ func (tn *Tenant) Evaluator(ctx context.Context, m ModelSelector, c Consistency)
 // open initializes ev, which must be the zero value, by choosing its view, schema and evaluation time. Even
 // if open fails, ev can be used to record that failure in the decision log.
 func (ev *Evaluator) open(ctx context.Context, tn *Tenant, m ModelSelector, c Consistency) error {
-	ev.service, ev.tenant, ev.recording = tn.service, tn.name.shown, tn.recording
+	ev.service = tn.service
+	ev.tenant = tn.name.shown
+	ev.recording = tn.recording
 	ev.mode = c.Mode
 	if m.RequireOpenFGAStore || m.ID != "" {
 		return ev.openModel(ctx, tn, m)
@@ -102,8 +104,11 @@ func (ev *Evaluator) use(ctx context.Context, tn *Tenant, v store.View, g *graph
 	if err != nil {
 		return err
 	}
-	ev.view, ev.graph, ev.Token = v, g, token
-	ev.Time, ev.watermark = now.Time(), now.Watermark
+	ev.view = v
+	ev.graph = g
+	ev.Token = token
+	ev.Time = now.Time()
+	ev.watermark = now.Watermark
 	ev.gaps = tn.gaps(v, ev.mode)
 	return nil
 }

@@ -111,7 +111,8 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 		return nil, err
 	}
 
-	l.limit, l.include = r.Limit, r.Include
+	l.limit = r.Limit
+	l.include = r.Include
 	q := graph.ObjectsQuery{
 		Type:       r.Type,
 		Permission: r.Permission,
@@ -125,7 +126,8 @@ func (tn *Tenant) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	}
 
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
-		q.Skip, q.Choices = skip, l.choices
+		q.Skip = skip
+		q.Choices = l.choices
 		q.NoIDs = l.noIDs
 		q.Progress = &l.progress
 		return l.page.graph.ListObjects(ctx, l.page.view, &q, yield)
@@ -152,7 +154,8 @@ func (tn *Tenant) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 		return nil, err
 	}
 
-	l.limit, l.include = r.Limit, r.Include
+	l.limit = r.Limit
+	l.include = r.Include
 	q := graph.SubjectsQuery{
 		Object:           r.Object,
 		Permission:       r.Permission,
@@ -170,7 +173,8 @@ func (tn *Tenant) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	}
 
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
-		q.Skip, q.Choices = skip, l.choices
+		q.Skip = skip
+		q.Choices = l.choices
 		q.NoIDs = l.noIDs
 		q.Progress = &l.progress
 		return l.page.graph.ListSubjects(ctx, l.page.view, &q, yield)
@@ -273,7 +277,8 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 		// Advance the cursor past omitted results too. Otherwise the next page would count them again.
 		l.position = r.Position
 		if r.Choices != l.choices {
-			l.choices, l.cursors = r.Choices, cursor.List{}
+			l.choices = r.Choices
+			l.cursors = cursor.List{}
 		}
 		if isOmitted {
 			l.Omitted.add(r.Missing)

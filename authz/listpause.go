@@ -135,7 +135,8 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 		return w.err
 	}
 
-	w.position, w.key.choices = l.position, l.choices
+	w.position = l.position
+	w.key.choices = l.choices
 	w.charged = w.progress.Reads
 	w.owner = work.Of(ctx).Owner()
 	l.page.tenant.service.pausedWalks.put(w)

@@ -160,7 +160,8 @@ func (m managers) banLinkWarning(g *graph.Graph, typ, relation string) string {
 			continue
 		}
 
-		name, polarity := typ+"#"+r.Name, g.Dependencies().Polarity(typ, r.Name)
+		name := typ + "#" + r.Name
+		polarity := g.Dependencies().Polarity(typ, r.Name)
 		_, sync := m.find(name + "@")
 		isBanLink := sync != "" && polarity != schema.Grants && g.Dependencies().IsTupleset(typ, r.Name)
 		if isBanLink && (link == "" || r.Name == relation) {

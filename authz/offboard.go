@@ -126,7 +126,8 @@ func (o *Offboarding) findEffects(ctx context.Context, subject tuple.Subject, af
 
 	if after != before && (err == nil || exceedsBudget(err)) {
 		// The deleted tuples are gone from this view, so the review needs no overrides.
-		q.Overrides, err = nil, nil
+		q.Overrides = nil
+		err = nil
 		overrideLease.Release()
 	}
 
@@ -135,7 +136,8 @@ func (o *Offboarding) findEffects(ctx context.Context, subject tuple.Subject, af
 	}
 	if exceedsBudget(err) {
 		empty := &review.Review{Scope: q.Scope, Incomplete: "the node lacks the memory or CPU time to compute it"}
-		o.Remaining, err = &Review{Review: empty, Token: after.Token, Time: after.Time}, nil
+		o.Remaining = &Review{Review: empty, Token: after.Token, Time: after.Time}
+		err = nil
 	}
 	if err != nil {
 		return err

@@ -171,10 +171,14 @@ func changesTooOld(r OpenFGAChangesRequest) *Error {
 		// The error is already about the token.
 	case r.Start.IsZero():
 		// The history retention has just been shortened.
-		e.Reason, e.Field, e.Fix = apierr.ConcurrentChange, "", "try again"
+		e.Reason = apierr.ConcurrentChange
+		e.Field = ""
+		e.Fix = "try again"
 	default:
-		e.Reason, e.Detail = apierr.HistoryExpired, apierr.CaseStartTime
-		e.Field, e.Value = "start_time", r.Start.UTC().Format(time.RFC3339)
+		e.Reason = apierr.HistoryExpired
+		e.Detail = apierr.CaseStartTime
+		e.Field = "start_time"
+		e.Value = r.Start.UTC().Format(time.RFC3339)
 	}
 	return e
 }
@@ -219,7 +223,8 @@ func (c *openFGAChangeReader) resume(ctx context.Context, r OpenFGAChangesReques
 		return internal(fmt.Errorf("token of changes has position %x", position))
 	}
 
-	c.revision, c.skip = cur.Revision, skip
+	c.revision = cur.Revision
+	c.skip = skip
 	c.isInitial = n < len(position)
 	if c.isInitial {
 		// The initial tuples are read from a view, so the revision must still be in the store's history.
@@ -228,7 +233,8 @@ func (c *openFGAChangeReader) resume(ctx context.Context, r OpenFGAChangesReques
 			return err
 		}
 	}
-	c.page.now, c.page.position = cur.Now, position[n:]
+	c.page.now = cur.Now
+	c.page.position = position[n:]
 	return nil
 }
 

@@ -336,7 +336,8 @@ func (rs *ReplicaStream) nextChanges(ctx context.Context) (*ReplicaChanges, <-ch
 	if err != nil || changes == nil || changes.size <= largeWatchBytes {
 		return changes, changed, err
 	}
-	permits, owner := &rs.tenant.service.largeWatches, work.Tenant(rs.tenant.name.stored)
+	permits := &rs.tenant.service.largeWatches
+	owner := work.Tenant(rs.tenant.name.stored)
 	if permits.Take(owner, 1) == nil {
 		rs.permit.hold(ctx, func() { permits.Release(owner, 1) })
 		return changes, changed, nil

@@ -307,7 +307,9 @@ func (f *replicaFeed) dropOldest() {
 // is closed when there may be some.
 func (f *replicaFeed) next(ctx context.Context, after uint64) (changes *ReplicaChanges, changed <-chan struct{}, err error) {
 	f.mu.Lock()
-	until, changed, err := f.until, f.changed.Changed(), f.err
+	until := f.until
+	changed = f.changed.Changed()
+	err = f.err
 	i := slices.IndexFunc(f.changes, func(c *ReplicaChanges) bool { return c.after == after })
 	if i >= 0 {
 		changes = f.changes[i]

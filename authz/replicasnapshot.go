@@ -142,7 +142,8 @@ func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
 		}
 
 		if found != nil {
-			rs.snapshot, rs.types = found, types
+			rs.snapshot = found
+			rs.types = types
 			rs.part = 0
 			rs.needsSnapshot = false
 			return nil
@@ -175,7 +176,9 @@ func (rs *ReplicaStream) capture(types []string, schemaRevision uint64) (*replic
 	}
 
 	s := startSnapshot(capture)
-	s.revision, s.tuples, s.isCounted = capture.Revision(), tuples, countedRevision == capture.Revision()
+	s.revision = capture.Revision()
+	s.tuples = tuples
+	s.isCounted = countedRevision == capture.Revision()
 	return s, nil
 }
 

@@ -174,7 +174,8 @@ func (v *ReservedView) Reaches(id string, first, second *Shape, subjectID string
 func (v *ReservedView) StateID() uint64 {
 	// The revision takes the low bits, and the store's generation takes the rest.
 	const revisionBits = 40
-	generation, revision := v.view.Generation(), v.view.Revision()
+	generation := v.view.Generation()
+	revision := v.view.Revision()
 	if generation>>(64-revisionBits) != 0 || revision>>revisionBits != 0 {
 		return 0
 	}

@@ -43,7 +43,8 @@ type ReservedTenant struct {
 // compiled. Its result must depend only on the view that it is given.
 func (s *Service) ReservedTenant(tenant string, schema func(v ReservedView) (string, error)) *ReservedTenant {
 	rt := &ReservedTenant{tenant: s.peek(tenant), generateSchema: schema}
-	rt.tenant.isReserved, rt.tenant.recording = true, recordNothing
+	rt.tenant.isReserved = true
+	rt.tenant.recording = recordNothing
 	s.reservedMu.Lock()
 	defer s.reservedMu.Unlock()
 	if s.reserved == nil {

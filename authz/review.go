@@ -134,9 +134,12 @@ func (ev *Evaluator) reviewQuery(r *ReviewRequest) (review.Query, error) {
 			return q, err
 		}
 		r.AsSubject = r.AsSubject || r.Target.Relation != "" || len(ev.Schema().Definition(r.Target.Type).Relations) == 0
-		q.Scope, objectType = review.OfObject, r.Target.Type
+		q.Scope = review.OfObject
+		objectType = r.Target.Type
 		if r.AsSubject {
-			q.Scope, q.SubjectType, objectType = review.OfSubject, r.Target.Type, ""
+			q.Scope = review.OfSubject
+			q.SubjectType = r.Target.Type
+			objectType = ""
 		}
 		if r.Target.IsWildcard() {
 			q.Scope = review.OfMany
@@ -283,7 +286,8 @@ func objectReviewNames(g *graph.Graph, d *schema.Definition) []string {
 	}
 
 	public := usesOf(names, rewrites)
-	isCovered, isSubtracted := map[string]bool{}, map[string]bool{}
+	isCovered := map[string]bool{}
+	isSubtracted := map[string]bool{}
 	for use := range public {
 		if use.isSubtracted {
 			isSubtracted[use.name] = true

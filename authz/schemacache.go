@@ -302,7 +302,8 @@ func (g *schemaCache) compile(origin schemaOrigin, source []byte, t *schemaText,
 		return
 	}
 
-	t.graph, t.textBytes = compiled, int64(size)
+	t.graph = compiled
+	t.textBytes = int64(size)
 
 	// Use a weak pointer, because the graph may outlive the cache (see lastGenerated) and must not keep it
 	// alive.

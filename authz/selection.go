@@ -101,7 +101,9 @@ func (s Selection) matches(t *tuple.Tuple) bool {
 // The filters are disjoint, and never read the same tuple set twice. They may select more tuples than s does,
 // so the caller must also apply s.matches.
 func (s Selection) scans(f tuple.Filter) iter.Seq[tuple.Filter] {
-	ids, subjects, relations := []string{f.ID}, []string{f.SubjectID}, []string{f.Relation}
+	ids := []string{f.ID}
+	subjects := []string{f.SubjectID}
+	relations := []string{f.Relation}
 	namesObject := f.Type != "" && f.ID != ""
 	switch {
 	case len(s.IDs) > 0:

@@ -131,7 +131,8 @@ func (s Syncs) Register(ctx context.Context, by Caller, r RegisterSyncRequest) (
 
 // validateSync checks the fields that a caller sets.
 func validateSync(s Sync) *Error {
-	shapes, source := slices.Concat(s.Shapes, s.ReleasedShapes), s.Source
+	shapes := slices.Concat(s.Shapes, s.ReleasedShapes)
+	source := s.Source
 	switch {
 	case s.MaxAge != 0 && s.MaxAge < SyncLagThreshold:
 		return &Error{
@@ -319,7 +320,8 @@ func (s Syncs) Resume(ctx context.Context, by Caller, name string) error {
 			e.Message = fmt.Sprintf("there is no released sync %q", name)
 			return e
 		}
-		entry.IsReleased, entry.ReleasedShapes = false, nil
+		entry.IsReleased = false
+		entry.ReleasedShapes = nil
 		return t.manage(name, entry)
 	})
 }
@@ -498,8 +500,11 @@ func SyncsAt(v store.View, now int64) (syncs []Sync, err error) {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(table)) {
-		entry, fence := table[name], fenceIn(v, name)
-		entry.Name, entry.Registration, entry.Sequence = name, fence.Registration, fence.Sequence
+		entry := table[name]
+		fence := fenceIn(v, name)
+		entry.Name = name
+		entry.Registration = fence.Registration
+		entry.Sequence = fence.Sequence
 		entry.Health = healthOf(v, name, entry, now)
 		syncs = append(syncs, entry)
 	}

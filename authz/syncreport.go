@@ -149,7 +149,8 @@ type TenantSync struct {
 // overstates the ages.
 func (s *Service) OldestSyncs(ctx context.Context) []TenantSync {
 	var syncs []TenantSync
-	privileges, now := PrivilegesOf(ctx), s.now()
+	privileges := PrivilegesOf(ctx)
+	now := s.now()
 	for log := range s.opts.Directory.Loaded() {
 		for _, tenant := range log.Store().Tenants() {
 			v, err := log.Store().View(tenant.Name, 0)

@@ -175,6 +175,7 @@ func (tn *Tenant) Retrying() Tenant {
 func (tn *Tenant) restoring() Tenant {
 	closed := *tn
 	closed.name.stored = tenantname.Name(tn.name.stored).Restoring()
-	closed.isReserved, closed.recording = true, recordNothing
+	closed.isReserved = true
+	closed.recording = recordNothing
 	return closed
 }

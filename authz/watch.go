@@ -121,7 +121,8 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 
 		// The token has just been validated.
 		p, _ := consistencytoken.Parse(r.StartToken)
-		watch.history, watch.incarnation = historyOf(tn.log.Source), p.Tenant
+		watch.history = historyOf(tn.log.Source)
+		watch.incarnation = p.Tenant
 		// A recovery may have discarded the revision between validating the token and reading watch.history.
 		if !tn.log.Store().Contains(p.Cluster, p.Incarnation, p.Revision) {
 			return nil, oldIncarnation("from", r.StartToken)
@@ -275,7 +276,8 @@ func (w *Watch) selects(t tuple.Tuple) bool {
 // fillBuffer reads newly applied revisions into w.ready. If the changes are large, it waits for a watchPermit
 // first. If waitCtx ends during that wait, it reads nothing.
 func (w *Watch) fillBuffer(ctx, waitCtx context.Context) error {
-	permits, owner := &w.tenant.service.largeWatches, work.Tenant(w.tenant.name.stored)
+	permits := &w.tenant.service.largeWatches
+	owner := work.Tenant(w.tenant.name.stored)
 	size, err := w.read(ctx)
 	if err != nil || size <= largeWatchBytes {
 		return err
@@ -287,7 +289,8 @@ func (w *Watch) fillBuffer(ctx, waitCtx context.Context) error {
 	}
 
 	// Drop the changes while waiting for the permit, to free their memory, and read them again afterward.
-	w.ready, w.readRevision = nil, w.deliveredRevision
+	w.ready = nil
+	w.readRevision = w.deliveredRevision
 	release, err := permits.Acquire(waitCtx, owner)
 	if err != nil {
 		// waitCtx has ended, which Next handles.
@@ -362,7 +365,8 @@ func (w *Watch) read(ctx context.Context) (size int, err error) {
 			size += changeBytes + c.Tuple.Size()
 		}
 	}
-	w.ready, w.readRevision = ready, next
+	w.ready = ready
+	w.readRevision = next
 	return size, nil
 }
 

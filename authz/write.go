@@ -377,7 +377,9 @@ func checkEach(ctx context.Context, scheduler *work.Scheduler, g *graph.Graph, u
 func checkUpdate(g *graph.Graph, u *Update) error {
 	t := u.Tuple
 	if u.Op == Delete {
-		t.Caveat, t.Context, t.ExpireTime = "", "", tuple.Expiry{}
+		t.Caveat = ""
+		t.Context = ""
+		t.ExpireTime = tuple.Expiry{}
 	}
 	if err := t.Validate(); err != nil {
 		return err
@@ -415,7 +417,8 @@ func convertPreconditions(in []Precondition) ([]store.Precondition, error) {
 		case RelationUnchanged:
 			sp.Kind = store.PreRelationUnchanged
 		case SchemaUnchanged:
-			sp.Kind, sp.Record = store.PreRecordUnchanged, store.SchemaRecord
+			sp.Kind = store.PreRecordUnchanged
+			sp.Record = store.SchemaRecord
 		case UpdatesUnchanged:
 			sp.Kind = store.PreUpdatesUnchanged
 		case CheckAllowed:
@@ -546,35 +549,42 @@ func outcomeError(o store.Outcome, c *store.Command) *Error {
 		e.Fix = "read again and use the token of that response"
 	case store.CodeShapeInUse:
 		e.Reason = apierr.SchemaOrphansTuples
-		e.Field, e.Value = "schema", o.Detail
+		e.Field = "schema"
+		e.Value = o.Detail
 		e.Message = "the new schema does not allow stored tuples: " + o.Detail
 		e.Fix = "delete these tuples first, or keep the subject types of the relation"
 	case store.CodeTenantExists:
 		e.Reason = apierr.TenantAlreadyExists
-		e.Field, e.Value = "tenant", c.Tenant
+		e.Field = "tenant"
+		e.Value = c.Tenant
 		e.Message = fmt.Sprintf("tenant %q exists already", truncate(c.Tenant))
 		e.Fix = "use the existing one or another name"
 	case store.CodeTenantUnknown, store.CodeTenantIncarnation:
 		return unknownTenant(c.Tenant)
 	case store.CodeRequestReused:
 		e.Reason = apierr.RequestIDReused
-		e.Field, e.Value = "request_id", c.RequestID
+		e.Field = "request_id"
+		e.Value = c.RequestID
 		e.Fix = "use a new request ID for each different write"
 	case store.CodeRequestTooOld:
 		e.Reason = apierr.RequestIDExpired
-		e.Field, e.Value = "request_id", c.RequestID
+		e.Field = "request_id"
+		e.Value = c.RequestID
 		e.Message = "the request id is too old (" + o.Detail + ")"
 		e.Fix = "it is no longer known whether the write took effect; read the data to find out"
 	case store.CodeRequestInFuture:
 		e.Reason = apierr.RequestIDInFuture
-		e.Field, e.Value = "request_id", c.RequestID
+		e.Field = "request_id"
+		e.Value = c.RequestID
 		e.Message = "the request id is from the future (" + o.Detail + ")"
 		e.Fix = "check the clocks of the client and of the servers"
 	case store.CodeInvalid:
-		e.Reason, e.Detail = apierr.InvalidRequest, apierr.Case("invalid_write")
+		e.Reason = apierr.InvalidRequest
+		e.Detail = apierr.Case("invalid_write")
 		e.Message = o.Detail
 	case store.CodeTooManyReplaced:
-		e.Reason, e.Detail = apierr.LimitExceeded, apierr.LimitName("replaced_tuples")
+		e.Reason = apierr.LimitExceeded
+		e.Detail = apierr.LimitName("replaced_tuples")
 		e.Limit = store.MaxReplaced
 		e.Field = fmt.Sprintf("updates[%d].tuple", o.Index)
 		e.Message = "the write would replace " + o.Detail

@@ -132,7 +132,9 @@ func compareSeries(key Change, old, now Series, tolerance float64) (all []Change
 	}
 	compare := func(figure Figure, before, after float64, value func(*Result) float64) Change {
 		c := key
-		c.Figure, c.Before, c.After = figure, before, after
+		c.Figure = figure
+		c.Before = before
+		c.After = after
 		c.setVerdict(old.values(value), now.values(value), tolerance)
 		return c
 	}
@@ -207,7 +209,8 @@ func (c *Change) judge(tolerance float64) Verdict {
 	case FigureP99:
 		excused = maxExcusedP99
 	case FigureSuccess:
-		excused, tolerance = maxExcusedErrors, errorTolerance
+		excused = maxExcusedErrors
+		tolerance = errorTolerance
 	}
 	exceeds := func(share float64) bool { return c.size() > share }
 	isTolerated := math.Abs(c.After-c.Before) <= tolerance*c.Before
@@ -269,7 +272,8 @@ func logVariance(values []float64) float64 {
 	for i, v := range values {
 		logs[i] = math.Log(max(v, 1e-6))
 	}
-	center, sum := mean(logs), 0.0
+	center := mean(logs)
+	sum := 0.0
 	for _, v := range logs {
 		sum += (v - center) * (v - center)
 	}

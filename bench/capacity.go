@@ -116,7 +116,8 @@ func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error
 		return nil, failure
 	}
 
-	c.FailedRate, c.Exceeded = s.failed.Offered, s.failed.Exceeded
+	c.FailedRate = s.failed.Offered
+	c.Exceeded = s.failed.Exceeded
 	best := c.Steps[len(c.Steps)-1]
 	if len(s.held) > 0 {
 		best = s.held[len(s.held)-1]

@@ -107,7 +107,8 @@ func (s *docs) plan(i, budget int, p Plan) {
 		c.wideGroups--
 	}
 	if c.wideGroups == 0 {
-		c.wideLevel, c.wideGroups = c.groups.lastLevel(), c.grantedLeaves
+		c.wideLevel = c.groups.lastLevel()
+		c.wideGroups = c.grantedLeaves
 	}
 	s.planDocuments(i, budget)
 }

@@ -335,7 +335,8 @@ func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, 
 		for _, s := range m.GetSubjects() {
 			n++
 			if s.GetId() == "*" {
-				hasWildcard, excluded = true, s.GetExcludedIds()
+				hasWildcard = true
+				excluded = s.GetExcludedIds()
 			} else {
 				w.add(w.query(object, tuple.Subject{Type: typ, ID: s.GetId()}), s.GetDecision())
 			}
@@ -378,7 +379,8 @@ func (w *drawing) readIDs(ctx context.Context, filter *pb.TupleFilter, share flo
 	}
 
 	sample := idSample{ids: map[string]uint32{}}
-	read, hasMore := 0, false
+	read := 0
+	hasMore := false
 	err = receiveWhile(stream, func(m *pb.ReadResponse) bool {
 		for _, t := range m.GetTuples() {
 			sample.add(idOf(t))

@@ -87,7 +87,8 @@ func Commit() string {
 	if !ok {
 		return "unknown"
 	}
-	commit, changed := "unknown", ""
+	commit := "unknown"
+	changed := ""
 	for _, s := range info.Settings {
 		switch {
 		case s.Key == "vcs.revision":

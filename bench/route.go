@@ -77,7 +77,8 @@ func (r *route) failOver(ctx context.Context, cause error) error {
 // move switches to a random connection that has another address and is not down. If there is none, it changes
 // nothing.
 func (r *route) move() {
-	current, candidates := r.conn().Target(), 0
+	current := r.conn().Target()
+	candidates := 0
 	for i, conn := range r.load.Conns {
 		if conn.Target() == current || isDown(conn) {
 			continue

@@ -135,7 +135,8 @@ func (s *schedule) unsent(parts []*stats, took time.Duration) (n int64) {
 	if s.due == nil {
 		return 0
 	}
-	mix, random := s.load.mix(), newRandom(1)
+	mix := s.load.mix()
+	random := newRandom(1)
 	for i := s.started.Load(); i < s.load.arrivals() && s.load.dueTime(i) <= int64(took); i++ {
 		parts[mix.draw(random, mix.total())].recordUnanswered(took - time.Duration(s.load.dueTime(i)))
 		n++

@@ -123,7 +123,9 @@ func Measure(ctx context.Context, load Load, ops []Op, rounds int) ([]Series, er
 // warmUp makes a short run of each operation.
 func warmUp(ctx context.Context, load Load, ops []Op) error {
 	load.Verify = 0
-	load.Fault, load.OnProgress, load.OnResult = nil, nil, nil
+	load.Fault = nil
+	load.OnProgress = nil
+	load.OnResult = nil
 	load.Duration = min(load.Duration, time.Second)
 	load.Requests /= 4
 	if load.Duration <= 0 {
@@ -195,8 +197,13 @@ func (s *Series) summarize() {
 
 	times, first := s.histograms()
 	all := latencyOf(times)
-	s.P50, s.P90, s.P99, s.P999, s.Max = float64(all.P50), float64(all.P90), float64(all.P99), float64(all.P999), float64(all.Max)
-	s.FirstP50, s.FirstP99 = float64(first.ValueAtQuantile(50)), float64(first.ValueAtQuantile(99))
+	s.P50 = float64(all.P50)
+	s.P90 = float64(all.P90)
+	s.P99 = float64(all.P99)
+	s.P999 = float64(all.P999)
+	s.Max = float64(all.Max)
+	s.FirstP50 = float64(first.ValueAtQuantile(50))
+	s.FirstP99 = float64(first.ValueAtQuantile(99))
 
 	s.AllowedShare = medianOf(func(r *Result) float64 { return r.AllowedShare })
 	s.GeneratorCores = medianOf(func(r *Result) float64 { return r.GeneratorCores })
@@ -239,7 +246,8 @@ func (s *Series) compare(all []Series) {
 	for i := range ratios {
 		ratios[i] = rates[i] / max(baseRates[i], 1)
 	}
-	s.Ratio, s.P99Ratio = median(ratios), s.P99/max(base.P99, 1)
+	s.Ratio = median(ratios)
+	s.P99Ratio = s.P99 / max(base.P99, 1)
 }
 
 func median(values []float64) float64 {

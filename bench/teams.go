@@ -98,7 +98,8 @@ func (s *teams) group(company, g int) []tuple.Tuple {
 // it. Most documents are shared with a few groups, and some with up to a quarter of the company's groups.
 func (s *teams) sharedWith(n int) (company, viewer int, groups groupRun) {
 	d := newAttributeRand(s.seed, 'd', n)
-	company, viewer = d.intN(s.companies), d.intN(s.users)
+	company = d.intN(s.companies)
+	viewer = d.intN(s.users)
 	groups = groupRun{s.groupsOfUser(company, viewer).first, 1 + d.intN(4)}
 	if d.oneIn(20) {
 		groups.length = 1 + d.intN(s.groups/4)

@@ -30,9 +30,11 @@ type writeRequest struct {
 func (r *writeRequest) deletes() bool { return r.touched-r.deleted > liveWrites }
 
 func (r *writeRequest) prepare() {
-	op, n := pb.Update_OPERATION_TOUCH, r.touched
+	op := pb.Update_OPERATION_TOUCH
+	n := r.touched
 	if r.deletes() {
-		op, n = pb.Update_OPERATION_DELETE, r.deleted
+		op = pb.Update_OPERATION_DELETE
+		n = r.deleted
 	}
 	r.message = &pb.WriteRequest{Tenant: r.scratch.tenant, Updates: make([]*pb.Update, r.batch), RequestId: uuid.Must(uuid.NewV7()).String()}
 	for i := range r.message.Updates {

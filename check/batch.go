@@ -45,7 +45,10 @@ var batches = sync.Pool{New: func() any { return new(Batch) }}
 // OpenBatch returns a Batch for the view v. The caller must close it, even after a panic.
 func (c *Checker) OpenBatch(ctx context.Context, g *graph.Graph, v store.View) *Batch {
 	b := batches.Get().(*Batch)
-	b.checker, b.ctx, b.graph, b.view = c, ctx, g, v
+	b.checker = c
+	b.ctx = ctx
+	b.graph = g
+	b.view = v
 	return b
 }
 
@@ -62,8 +65,15 @@ func (b *Batch) Close() {
 	}
 	clear(b.resolved[:b.used])
 	b.digests.reset()
-	b.checker, b.ctx, b.graph, b.view = nil, nil, nil, store.View{}
-	b.used, b.sincePause, b.coalescing, b.hasWaited, b.cost = 0, 0, coalescing{}, false, walkCost{}
+	b.checker = nil
+	b.ctx = nil
+	b.graph = nil
+	b.view = store.View{}
+	b.used = 0
+	b.sincePause = 0
+	b.coalescing = coalescing{}
+	b.hasWaited = false
+	b.cost = walkCost{}
 	batches.Put(b)
 }
 

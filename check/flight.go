@@ -104,7 +104,8 @@ func (b *Batch) joinFlight(k *key) {
 
 // endFlight wakes the waiters of the flight that b leads, if there is one.
 func (b *Batch) endFlight() {
-	c, f := b.checker, b.led
+	c := b.checker
+	f := b.led
 	if f == nil {
 		return
 	}
@@ -132,6 +133,9 @@ func (b *Batch) awaitFlight(waiter Waiter, out *graph.Result) bool {
 	n := b.checker.counters()
 	n.coalesced.Add(1)
 	n.saved.Add(uint64(max(a.Steps+a.Reads-out.Steps-out.Reads, 0)))
-	out.Decision, out.Missing, out.Since, out.Until = a.Decision, slices.Clone(a.Missing), a.Since, a.Until
+	out.Decision = a.Decision
+	out.Missing = slices.Clone(a.Missing)
+	out.Since = a.Since
+	out.Until = a.Until
 	return true
 }

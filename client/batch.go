@@ -126,8 +126,11 @@ func (b *batch) add(r *Check, contextJSON string) int {
 	i := b.size
 	b.size++
 	p := &b.request.parts[i]
-	p.object.Type, p.object.Id = r.Object.Type, r.Object.ID
-	p.subject.Type, p.subject.Id, p.subject.Relation = r.Subject.Type, r.Subject.ID, r.Subject.Relation
+	p.object.Type = r.Object.Type
+	p.object.Id = r.Object.ID
+	p.subject.Type = r.Subject.Type
+	p.subject.Id = r.Subject.ID
+	p.subject.Relation = r.Subject.Relation
 	p.item.Permission = r.Permission
 	p.item.ContextJson = contextJSON
 	return i
@@ -216,7 +219,8 @@ func (b *batch) setResults(p *pb.BatchCheckResponse) {
 		// The response is malformed. All results stay NoDecision, so each check is retried individually.
 		return
 	}
-	token, now := p.GetConsistencyToken(), p.GetDecisionTime().AsTime()
+	token := p.GetConsistencyToken()
+	now := p.GetDecisionTime().AsTime()
 	for i, r := range p.GetResults() {
 		if r.GetError() == nil {
 			b.results[i] = CheckResult{

@@ -67,8 +67,11 @@ type checkMessage struct {
 
 func (c *Client) checkMessage(r *Check, consistency Consistency) (*pb.CheckRequest, error) {
 	m := &checkMessage{}
-	m.object.Type, m.object.Id = r.Object.Type, r.Object.ID
-	m.subject.Type, m.subject.Id, m.subject.Relation = r.Subject.Type, r.Subject.ID, r.Subject.Relation
+	m.object.Type = r.Object.Type
+	m.object.Id = r.Object.ID
+	m.subject.Type = r.Subject.Type
+	m.subject.Id = r.Subject.ID
+	m.subject.Relation = r.Subject.Relation
 	m.request.Tenant = c.tenant(r.Tenant)
 	m.request.Object = &m.object
 	m.request.Permission = r.Permission

@@ -82,7 +82,8 @@ func (c *Client) DeleteObject(ctx context.Context, r DeleteObjectRequest) (Delet
 		for _, k := range part.GetKeptTuples() {
 			result.KeptTuples = append(result.KeptTuples, KeptTuple{Tuple: tuplepb.From(k.GetTuple()), Message: k.GetMessage()})
 		}
-		result.StartToken, result.ConsistencyToken = part.GetStartToken(), part.GetConsistencyToken()
+		result.StartToken = part.GetStartToken()
+		result.ConsistencyToken = part.GetConsistencyToken()
 		return nil
 	}
 

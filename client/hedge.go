@@ -211,7 +211,8 @@ func expensiveItem(reply proto.Message) error {
 // succeeded or failed permanently, its outcome is used. Otherwise result waits for the second attempt.
 func (h *hedge) result(err error, attempts *failover.Call) (proto.Message, *failover.Server, error) {
 	h.mu.Lock()
-	started, call := h.secondStarted, h.call
+	started := h.secondStarted
+	call := h.call
 	h.mu.Unlock()
 	if !started {
 		return call.out, call.server, err

@@ -218,7 +218,8 @@ func (im *importer) start(stream importStream) (*pb.ImportResponse, error) {
 // resumeAt handles the first response on a new stream, which reports how many tuples are already durable. The
 // import continues after those tuples. It is an error if the count does not match what this import has sent.
 func (im *importer) resumeAt(ctx context.Context, conn grpc.ClientConnInterface, first *pb.ImportResponse) error {
-	durable, id := first.GetDurableSequence(), im.request.ID
+	durable := first.GetDurableSequence()
+	id := im.request.ID
 	isInWindow := slices.ContainsFunc(im.window, func(b *pb.ImportBatch) bool { return b.GetSequence() == durable })
 	switch {
 	case im.input == nil:

@@ -89,7 +89,8 @@ func (im *importer) nextBatch() <-chan *pb.ImportBatch {
 
 // handleResponse updates the import's result from reply, whose counts are cumulative for the current stream.
 func (im *importer) handleResponse(reply *pb.ImportResponse) {
-	earlier, counts := im.earlierStreams, reply.GetCounts()
+	earlier := im.earlierStreams
+	counts := reply.GetCounts()
 	im.result.Created = earlier.Created + int(counts.GetCreated())
 	im.result.Changed = earlier.Changed + int(counts.GetChanged())
 	im.result.Deleted = earlier.Deleted + int(counts.GetDeleted())

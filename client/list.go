@@ -337,7 +337,8 @@ func (in Internal) ReadTuples(ctx context.Context, r ReadTuplesRequest, info *Pa
 	}
 
 	filter := filterMessage(r.Filter)
-	filter.Ids, filter.Relations = r.IDs, r.Relations
+	filter.Ids = r.IDs
+	filter.Relations = r.Relations
 	if len(r.SubjectIDs) > 0 {
 		filter.Subject = &pb.SubjectFilter{Type: r.Filter.SubjectType, Id: r.Filter.SubjectID, Relation: r.Filter.SubjectRelation, Ids: r.SubjectIDs}
 	}
@@ -374,10 +375,13 @@ func (in Internal) ReadTuples(ctx context.Context, r ReadTuplesRequest, info *Pa
 // The server normally fails such a list itself. But an error can also arise here, when the client does not
 // recognize a decision.
 func (l *ListResult) decode(id string, d pb.Decision, missing []string, err *pb.Error, includeErrors bool) error {
-	l.ID, l.Decision, l.MissingContext = id, decisionFrom(d), missing
+	l.ID = id
+	l.Decision = decisionFrom(d)
+	l.MissingContext = missing
 	l.Err = l.Decision.requireKnown()
 	if err != nil {
-		l.Decision, l.Err = NoDecision, itemError(err)
+		l.Decision = NoDecision
+		l.Err = itemError(err)
 	}
 	if includeErrors {
 		return nil

@@ -186,9 +186,11 @@ func (c Columns) decodeNode(m *pb.RowFilter, depth int) (filterNode, error) {
 	case m.GetNotIn() != nil:
 		return c.decodeTest(filterNotIn, m.GetNotIn())
 	case m.GetAnyOf() != nil:
-		node.op, operands = filterOr, m.GetAnyOf().GetOperands()
+		node.op = filterOr
+		operands = m.GetAnyOf().GetOperands()
 	case m.GetAllOf() != nil:
-		node.op, operands = filterAnd, m.GetAllOf().GetOperands()
+		node.op = filterAnd
+		operands = m.GetAllOf().GetOperands()
 	}
 	if len(operands) == 0 {
 		return filterNode{}, malformedFilter("a missing, empty or unknown node")

@@ -125,7 +125,8 @@ func (j *joiner) planBootstrap(infos []NodeInfo, promised *BootstrapPlan) *Boots
 	slices.SortFunc(candidates, func(a, b InitialMember) int { return strings.Compare(a.ID, b.ID) })
 	p := &BootstrapPlan{Cluster: uuid.NewString(), Ballot: 1, InitialMembers: slices.Clone(candidates[:j.cfg.BootstrapExpect])}
 	if promised != nil {
-		p.Cluster, p.Ballot = promised.Cluster, promised.Ballot+1
+		p.Cluster = promised.Cluster
+		p.Ballot = promised.Ballot + 1
 	}
 	if p.InitialMembers[0].ID != self.NodeID || checkPlan(p, j.cfg.BootstrapExpect) != nil {
 		return nil

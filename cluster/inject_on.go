@@ -23,7 +23,8 @@ func withFaults(c Config) Config {
 	}
 	c.Now = faulty.Clock(c.Now)
 	if bytes, err := strconv.ParseInt(faulty.Setting("SNAPSHOT_BYTES"), 10, 64); err == nil {
-		c.SnapshotBytes, c.TrailingBytes = bytes, 1
+		c.SnapshotBytes = bytes
+		c.TrailingBytes = 1
 	}
 	inner := c.WrapLog
 	c.WrapLog = func(l raft.LogStore) raft.LogStore {

@@ -222,7 +222,8 @@ func (ms *membership) hasSameAddress(m raft.Server, r *JoinRequest) bool {
 // call, and reports whether the node's address and role are up to date. A new node is first added as a
 // nonvoter. A later call promotes it once it has caught up.
 func (ms *membership) configureMember(r *JoinRequest, voter bool) (done bool, err error) {
-	id, addr := raft.ServerID(r.ID), raft.ServerAddress(r.Addr)
+	id := raft.ServerID(r.ID)
+	addr := raft.ServerAddress(r.Addr)
 	m, isMember := ms.member(r.ID)
 
 	for _, other := range ms.transport.Members() {

@@ -141,7 +141,8 @@ func (ms *membership) remove(m raft.Server, force bool) error {
 	if err != nil {
 		return err
 	}
-	r.Addr, r.Removed = string(m.Address), true
+	r.Addr = string(m.Address)
+	r.Removed = true
 	if err := ms.setMember(string(m.ID), &r); err != nil {
 		return err
 	}

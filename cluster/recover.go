@@ -110,7 +110,8 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 			// Keep the value from the interrupted attempt. That attempt may have applied uncommitted entries,
 			// which would make the estimate above too high.
 			next.Committed = id.Recovery.Committed
-			next.Lost, next.Addrs = slices.Clone(id.Recovery.Lost), slices.Clone(id.Recovery.Addrs)
+			next.Lost = slices.Clone(id.Recovery.Lost)
+			next.Addrs = slices.Clone(id.Recovery.Addrs)
 		}
 
 		// A retry of an interrupted attempt keeps that attempt's recovery epoch.

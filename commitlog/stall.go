@@ -86,7 +86,8 @@ func (d *StallDetector) Begin(log string) TrackedWrite {
 // End records the result of the write. A write that has committed has a nil error, even if the store rejected
 // it.
 func (w TrackedWrite) End(err error) {
-	d, l := w.detector, w.log
+	d := w.detector
+	l := w.log
 	if d == nil {
 		return
 	}
@@ -94,7 +95,8 @@ func (w TrackedWrite) End(err error) {
 	defer d.mu.Unlock()
 	l.unfinished[w.began]--
 	if err == nil {
-		l.committedAt, l.failedSince = d.now, never
+		l.committedAt = d.now
+		l.failedSince = never
 	} else if !isRejection(err) {
 		l.failedSince = min(l.failedSince, w.began)
 	}

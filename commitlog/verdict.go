@@ -71,6 +71,7 @@ func (a Alarm) problem(node string) Problem {
 		return NewProblem(a.Cause, node, "%s", a.Detail)
 	}
 	p := NewProblem(a.Cause, node, "The tenant %q is affected. %s", a.Tenant, a.Detail)
-	p.Tenant, p.BlocksRestarts = a.Tenant, false
+	p.Tenant = a.Tenant
+	p.BlocksRestarts = false
 	return p
 }

@@ -28,7 +28,8 @@ func (c *Comparison) enforceAcyclic(r *rules, reader *singleReader) error {
 	var above []tuple.Object
 	for i := range c.Differences {
 		if d := &c.Differences[i]; d.Kind == Missing && r.isAcyclic(&d.Tuple) {
-			missing, above = append(missing, i), append(above, d.Tuple.Subject.Object())
+			missing = append(missing, i)
+			above = append(above, d.Tuple.Subject.Object())
 		}
 	}
 	if err := readAncestors(h, reader, above); err != nil {
@@ -123,7 +124,8 @@ func readAncestors(h *store.Hierarchy, reader *singleReader, objects []tuple.Obj
 // It sorts the remaining missing tuples so that parents come before children. This keeps the relation acyclic
 // even if the tuples are split across several writes.
 func (c *Comparison) dropCycles(r *rules, h *store.Hierarchy, missing []int) {
-	isBad, heights := map[int]bool{}, map[int]int{}
+	isBad := map[int]bool{}
+	heights := map[int]int{}
 
 	// The first pass finds the row that closes each cycle. The second finds rows that have become too deep
 	// because later rows added ancestors. The third computes the final heights.

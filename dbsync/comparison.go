@@ -82,7 +82,8 @@ func CompareDatabase(ctx context.Context, c *client.Client, file *syncfile.File,
 	for _, relation := range file.Relations {
 		comparison.Warnings = append(comparison.Warnings, snapshot.Reports[relation.Shape].Warnings...)
 	}
-	comparison.syncName, comparison.source = file.Name, source
+	comparison.syncName = file.Name
+	comparison.source = source
 	return comparison, nil
 }
 
@@ -122,7 +123,8 @@ func CompareList(ctx context.Context, c *client.Client, shapes []tuple.Shape, li
 	if err != nil {
 		return nil, err
 	}
-	comparison.syncName, comparison.source = listName(shapes), listSource
+	comparison.syncName = listName(shapes)
+	comparison.source = listSource
 	return comparison, nil
 }
 

@@ -105,7 +105,8 @@ func (f *Follower) Run(ctx context.Context) error {
 
 	backoff := minBackoff
 	for {
-		before, start := f.Status(), time.Now()
+		before := f.Status()
+		start := time.Now()
 		err := f.attempt(ctx, db)
 		if ctx.Err() != nil {
 			return nil
@@ -208,7 +209,8 @@ var errReleased = errors.New("the sync has been released")
 // register registers the sync with pemba, which makes this follower the only writer of the sync's shapes. It
 // returns the initial fencing token.
 func (f *Follower) register(ctx context.Context, request syncclient.RegisterRequest) (client.SyncFence, error) {
-	name, database := f.config.Name, request.Source
+	name := f.config.Name
+	database := request.Source
 	isFirst := f.database == ""
 	if !isFirst && database != f.database {
 		// Reject the new database here, because pemba may not notice the change. It forgets a sync's database

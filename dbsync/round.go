@@ -189,7 +189,8 @@ func (r *round) readRelation(ctx context.Context, relation syncfile.Relation) er
 	matchers = slices.DeleteFunc(matchers, func(m *matcher) bool { return !r.managed[m.shape] })
 	for _, m := range matchers {
 		m.keys = keySet(keys)
-		r.marks[m.shape], r.read[m.shape] = keySet(marks), m.keys
+		r.marks[m.shape] = keySet(marks)
+		r.read[m.shape] = m.keys
 		r.hasAllMarks[m.shape] = !isStale && !marks.IsAll
 	}
 	r.matchers = append(r.matchers, matchers...)

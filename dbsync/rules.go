@@ -28,7 +28,8 @@ type rules struct {
 
 // at returns a copy of r with a new reading of the cluster's clock.
 func (r rules) at(clusterTime time.Time) *rules {
-	r.clusterTime, r.readAt = clusterTime, time.Now()
+	r.clusterTime = clusterTime
+	r.readAt = time.Now()
 	return &r
 }
 

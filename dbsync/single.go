@@ -93,7 +93,8 @@ func (c *Comparison) dropSecondTuples(r *rules, stored map[tuple.Key]tuple.Subje
 
 	kept := c.Differences[:0]
 	for _, d := range c.Differences {
-		key, shape := tupleSetOf(&d.Tuple), d.Tuple.Shape()
+		key := tupleSetOf(&d.Tuple)
+		shape := d.Tuple.Shape()
 		if d.Kind != Missing || !r.isSingle(shape) {
 			kept = append(kept, d)
 			continue

@@ -81,7 +81,8 @@ func (b *statusBoard) enter(state State) (isNew bool) {
 	}
 	b.status.State = state
 	if state == StateStandby || state == StateReleased {
-		b.status.Faults, b.status.BadRows = nil, 0
+		b.status.Faults = nil
+		b.status.BadRows = 0
 	}
 	return isNew
 }

@@ -78,7 +78,8 @@ func (b *Batch) begin(ctx context.Context, g *Graph, v *store.View, r *Resolved)
 		b.walk.end()
 	}
 	b.walk.begin(ctx, g, v, r)
-	b.bytes, b.maxGrowth = 0, 0
+	b.bytes = 0
+	b.maxGrowth = 0
 }
 
 // hasRoom reports whether the walk can take another check. It keeps the memory of a batch in proportion to its

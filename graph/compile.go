@@ -220,7 +220,8 @@ func (t *typeInfo) declare(r *schema.Relation, p int32) {
 
 // declareShapes creates the shapes of relation p, sorted by form.
 func (c *compiler) declareShapes(p int32) error {
-	g, r := c.g, c.g.programs[p].source
+	g := c.g
+	r := c.g.programs[p].source
 	var shapes []shape
 	index := map[store.ShapeID]int{} // position in shapes
 	for _, t := range r.Types {
@@ -260,14 +261,16 @@ func (c *compiler) newShape(p int32, t schema.TypeRestriction) (shape, error) {
 	key := store.Shape{Type: g.types[g.programs[p].typ].sym, Relation: g.syms.Intern(g.programs[p].name), SubjectType: g.types[typ].sym}
 	switch {
 	case t.Wildcard:
-		sh.form, key.SubjectRelation = wildcard, store.SymWildcard
+		sh.form = wildcard
+		key.SubjectRelation = store.SymWildcard
 		g.types[typ].wildcards = true
 	case t.Relation != "":
 		subjectProgram, ok := g.types[typ].relations[t.Relation]
 		if !ok {
 			return shape{}, fmt.Errorf("compile %s: no relation %s#%s", c.name(p), t.Type, t.Relation)
 		}
-		sh.form, sh.program = userset, subjectProgram
+		sh.form = userset
+		sh.program = subjectProgram
 		key.SubjectRelation = g.syms.Intern(t.Relation)
 	}
 
@@ -383,7 +386,8 @@ func (c *compiler) group(op opcode, children []int32) int32 {
 // A probe that accepts a wildcard ranks above other probes. ListObjects starts from the cheapest operand of
 // an intersection, and a wildcard is a poor start because it may match many objects.
 func (c *compiler) cost(i int32) opcode {
-	g, r := c.g, c.g.rewrites[i]
+	g := c.g
+	r := c.g.rewrites[i]
 	switch {
 	case r.op == opProbe && g.shapes[r.to-1].form == wildcard:
 		return opMembers
@@ -430,11 +434,13 @@ func (c *compiler) exclusion(p int32, e *schema.Exclusion) (int32, error) {
 // arrow compiles an arrow of p's type. Equal arrows share their hops.
 func (c *compiler) arrow(p int32, e *schema.Arrow) (int32, error) {
 	g := c.g
-	op, round := opArrow, int32(0)
+	op := opArrow
+	round := int32(0)
 	if e.All {
 		// Do not share an .all() rewrite between programs, because computeCycles marks it separately for each
 		// program.
-		op, round = opAll, c.round
+		op = opAll
+		round = c.round
 	}
 
 	tupleset, err := c.relation(p, e.Tupleset)

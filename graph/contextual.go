@@ -302,10 +302,12 @@ func ConstraintError(code store.Code, t tuple.Tuple) *schema.NotAllowedError {
 		e.Message = "is acyclic, and more than " + numfmt.Thousands(store.MaxFollowed) + " tuples would lead upwards from " + t.Object.String()
 		e.Hint = `choose a subject that is nearer to the top; to copy a deeper hierarchy, write its tuples before you declare "acyclic"`
 	case store.FitsSingle(t):
-		e.Kind, e.Message = schema.NotSingle, "is single, and "+t.Object.String()+" would have two tuples in it"
+		e.Kind = schema.NotSingle
+		e.Message = "is single, and " + t.Object.String() + " would have two tuples in it"
 		e.Hint = "give the object only one"
 	default:
-		e.Kind, e.Message = schema.NotSingle, "is single, so its tuple cannot have a userset, a wildcard or an expiry"
+		e.Kind = schema.NotSingle
+		e.Message = "is single, so its tuple cannot have a userset, a wildcard or an expiry"
 		e.Hint = "use a plain object without an expiry"
 	}
 	return e
@@ -324,7 +326,8 @@ func (g *Graph) addContextual(v store.View, o Override, r *Resolved) error {
 		if err != nil {
 			return err
 		}
-		added.context, added.expires = o.Context, o.ExpireTime.UnixNano()
+		added.context = o.Context
+		added.expires = o.ExpireTime.UnixNano()
 	}
 
 	idOf := func(object tuple.Object) store.ObjectID {

@@ -71,7 +71,8 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuery) (*Tree
 	}
 
 	tree := x.run(atom{r.Program, r.Object})
-	cost, err := Cost{Steps: x.steps, Reads: w.reads}, x.err
+	cost := Cost{Steps: x.steps, Reads: w.reads}
+	err := x.err
 	w.end()
 	walks.Put(w)
 
@@ -153,18 +154,21 @@ func (x *expander) add(t *Tree) *Tree {
 
 // fill expands a pending tree node. follow is true if the depth limit allows following the node's tuples.
 func (x *expander) fill(p pending, follow bool) {
-	t, a := p.tree, p.atom
+	t := p.tree
+	a := p.atom
 	pr := &x.w.g.programs[a.program]
 	if pr.source.IsHelper() {
 		// A helper program stands for the rest of a chained arrow. It has no name that a TreeSeen node could
 		// refer to, so expand it every time.
 		rest := pr.source.Rewrite.(*schema.Arrow) // schema.Lower gives helpers no other expression
-		t.Kind, t.Text = TreeArrow, pr.describe()
+		t.Kind = TreeArrow
+		t.Text = pr.describe()
 		x.arrow(t, rest, a, follow)
 		return
 	}
 
-	t.Object, t.Relation = x.w.object(a.object), pr.name
+	t.Object = x.w.object(a.object)
+	t.Relation = pr.name
 	if x.seen[a] || (x.isShallow && x.steps > 0) {
 		t.Kind = TreeSeen
 		return
@@ -172,7 +176,8 @@ func (x *expander) fill(p pending, follow bool) {
 	x.seen[a] = true
 	x.steps++
 
-	t.Kind, t.Text = TreeRelation, pr.describe()
+	t.Kind = TreeRelation
+	t.Text = pr.describe()
 	if pr.source.IsPermission() {
 		t.Kind = TreePermission
 	}
@@ -304,9 +309,11 @@ func (x *expander) setCaveat(t *Tree, v value) {
 	case denied:
 		t.Caveat = CaveatFails
 	case conditional:
-		t.Caveat, t.Missing = CaveatOpen, x.w.missing(v.missing)
+		t.Caveat = CaveatOpen
+		t.Missing = x.w.missing(v.missing)
 	case failed:
-		t.Caveat, t.Err = CaveatFailed, reasonOf(x.w.causes[v.cause])
+		t.Caveat = CaveatFailed
+		t.Err = reasonOf(x.w.causes[v.cause])
 	case allowed:
 		t.Caveat = CaveatHolds
 	}

@@ -115,7 +115,10 @@ func (x *explainer) run(root atom, e *Explanation) *Step {
 	if x.err == nil && s.Outcome != outcome && !unreached && !x.isPartial() {
 		x.err = fmt.Errorf("%s is %v by Check and %v by its parts", x.w.nameOf(root), outcome, s.Outcome)
 	}
-	s.Outcome, s.Missing, s.Err, s.Grant = outcome, e.Missing, e.Err, grant
+	s.Outcome = outcome
+	s.Missing = e.Missing
+	s.Err = e.Err
+	s.Grant = grant
 	return s
 }
 

@@ -32,7 +32,8 @@ func (x *explainer) unreachable(s *Step) *Step {
 		kinds = append(kinds, kind)
 	}
 	slices.Sort(kinds)
-	s.Kind, s.Outcome = StepSkipped, OutcomeSkipped
+	s.Kind = StepSkipped
+	s.Outcome = OutcomeSkipped
 	s.Note = "by the schema, this can never lead to " + strings.Join(slices.Compact(kinds), " or ")
 	return s
 }

@@ -142,7 +142,8 @@ func (x *explainer) nearMissSearch(program int32) *reverseSearch {
 // in a new slice, in their original order. It either scans the tuple set or looks up each search result,
 // whichever is cheaper.
 func (x *explainer) tuplesFoundBy(s *reverseSearch, set tupleSetKey) (tuples []inspectedTuple) {
-	w, sh := x.w, &x.w.g.shapes[set.shape]
+	w := x.w
+	sh := &x.w.g.shapes[set.shape]
 	defer func() { w.memory.kept += len(tuples) * explainedTupleBytes }()
 
 	if x.maxLen(set) <= len(s.objects) {

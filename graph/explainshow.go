@@ -23,7 +23,10 @@ type position struct {
 func (x *explainer) show(root atom) *Step {
 	var s *Step
 	fits := func(levels, sideLevels int) bool {
-		x.stepCount, x.levels, x.sideLevels, x.isTruncated = 0, levels, sideLevels, false
+		x.stepCount = 0
+		x.levels = levels
+		x.sideLevels = sideLevels
+		x.isTruncated = false
 		clear(x.shown)
 		s = x.atom(root, position{})
 		return x.stepCount < x.w.g.thresholds.MaxSteps
@@ -66,7 +69,8 @@ func (x *explainer) atom(a atom, pos position) *Step {
 	}
 
 	if x.w.member(a.program, a.object).truth == allowed {
-		step.Kind, step.Outcome = StepMember, OutcomeAllowed
+		step.Kind = StepMember
+		step.Outcome = OutcomeAllowed
 		return step
 	}
 	if !x.w.canGrant(a.program) {
@@ -77,15 +81,19 @@ func (x *explainer) atom(a atom, pos position) *Step {
 	x.setOutcome(step, b)
 	switch {
 	case !b.isKnown():
-		step.Kind, step.Note = StepSkipped, noteReadLimit
+		step.Kind = StepSkipped
+		step.Note = noteReadLimit
 	case x.inProgress[a]:
-		step.Kind, step.Note = StepCycle, noteCycle
+		step.Kind = StepCycle
+		step.Note = noteCycle
 	case x.shown[a]:
-		step.Kind, step.Note = StepSkipped, noteShown
+		step.Kind = StepSkipped
+		step.Note = noteShown
 	case step.Outcome == OutcomeFailed && pos.depth > x.w.limits.Depth:
 		// The step exceeded the depth limit, so there is nothing below it to show.
 	case x.isFull(pos):
-		step.Kind, step.Note = StepSkipped, noteFull
+		step.Kind = StepSkipped
+		step.Note = noteFull
 		x.isTruncated = true
 	case p.source.IsHelper():
 		// A helper program has no name that another step could refer to, so show its arrow in full every
@@ -132,7 +140,8 @@ func (x *explainer) part(a atom, e schema.Expr, pos position) *Step {
 
 	// explainer.atom stops descending at MaxSteps. This second limit cuts off a single huge expression.
 	if x.stepCount >= 2*x.w.g.thresholds.MaxSteps {
-		s.Kind, s.Note = StepSkipped, noteFull
+		s.Kind = StepSkipped
+		s.Note = noteFull
 		x.isTruncated = true
 		return s
 	}

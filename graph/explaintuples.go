@@ -230,7 +230,8 @@ func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 	t.edges, t.rest = c.choose()
 	if !x.canContinue() {
 		// A tuple that has not been read may still exist.
-		t.note, t.rest = "", noteReadLimit
+		t.note = ""
+		t.rest = noteReadLimit
 	}
 
 	x.tops[part{a, e}] = t

@@ -117,7 +117,8 @@ func (b bounds) isKnown() bool     { return b.low.truth != aborted && b.high.tru
 func newExplainer(ctx context.Context, g *Graph, v store.View, r *Resolved, subjects []tuple.Subject) *explainer {
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, r)
-	w.reusesMemo, w.narrowing.isExplaining = true, true
+	w.reusesMemo = true
+	w.narrowing.isExplaining = true
 	w.limits.Reads = min(w.limits.Reads, g.thresholds.MaxExplained)
 	w.schedulePause()
 
@@ -179,7 +180,8 @@ func (x *explainer) decide(a atom, depth int) bounds {
 	b := exactly(w.call(a.program, a.object))
 	if b.low.truth == aborted && w.cycle.truth == failed && w.err == nil {
 		b = x.solve(a, depth)
-		w.solver, w.cycle = nil, value{}
+		w.solver = nil
+		w.cycle = value{}
 		w.memo.reset()
 	}
 
@@ -296,7 +298,8 @@ func (x *explainer) evaluateArrow(a atom, e *schema.Arrow, depth int) bounds {
 		x.eachArrow(a, e, depth, x.possibleTuples, func(f edge) { out = out.or(f.bounds) })
 		return out
 	}
-	out, hasTuples := exactly(value{truth: allowed}), false
+	out := exactly(value{truth: allowed})
+	hasTuples := false
 	x.eachArrow(a, e, depth, x.allTuples, func(f edge) {
 		out = out.and(f.bounds)
 		hasTuples = true

@@ -111,10 +111,12 @@ func (c *factCollector) addConstraints() {
 		return
 	}
 
-	single, symbols := w.view.SingleRelations(), w.view.Symbols()
+	single := w.view.SingleRelations()
+	symbols := w.view.Symbols()
 	var ancestors []store.ObjectID
 	for _, k := range w.contextual.order {
-		typ, relation := w.object(k.object).Type, symbols.Name(symbols.Shape(k.shape).Relation)
+		typ := w.object(k.object).Type
+		relation := symbols.Name(symbols.Shape(k.shape).Relation)
 		if single.Has(typ, relation) {
 			c.addRelation(k.object, typ, relation)
 		}

@@ -45,7 +45,8 @@ func (c *compiler) direct(terms []int32, p int32) []int32 {
 
 // storedOf returns the storedTerms of p, and creates their rewrites on first use.
 func (c *compiler) storedOf(p int32) *storedTerms {
-	g, t := c.g, &c.stored[p]
+	g := c.g
+	t := &c.stored[p]
 	if t.done {
 		return t
 	}
@@ -186,7 +187,8 @@ func (c *compiler) union(terms []int32) int32 {
 	c.unions++
 	c.termOf = append(c.termOf, make([]int32, len(c.g.rewrites)-len(c.termOf))...)
 
-	kept, arrows := terms[:0], 0
+	kept := terms[:0]
+	arrows := 0
 	for _, i := range terms {
 		if c.termOf[i] == c.unions {
 			continue

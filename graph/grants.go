@@ -121,7 +121,8 @@ func (x *explainer) grantOf(d *derivation) *Grant {
 	for _, path := range slices.Concat(d.paths, excluded) {
 		grant.Truncated = grant.Truncated || path.len() > x.w.g.thresholds.MaxPathTuples
 	}
-	grant.Paths, grant.Excluded = x.stepsOf(d.paths), x.stepsOf(excluded)
+	grant.Paths = x.stepsOf(d.paths)
+	grant.Excluded = x.stepsOf(excluded)
 	return grant
 }
 

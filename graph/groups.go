@@ -165,7 +165,8 @@ func (w *walk) groupMasks(c *closure) []store.ShapeMask {
 
 // anyGroup evaluates whether object n has a tuple of shape sh that names any group in c.
 func (w *walk) anyGroup(c *closure, n store.ObjectID, sh *shape) value {
-	out, masks := value{truth: denied}, w.groupMasks(c)
+	out := value{truth: denied}
+	masks := w.groupMasks(c)
 	if !c.mask.Has(sh.id) {
 		return out
 	}

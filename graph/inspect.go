@@ -100,7 +100,8 @@ func (t *inspectedTuple) isVisible() bool { return !t.notAllowed && !t.expired }
 
 // tupleOf converts s, a tuple of object n and shape sh, from IDs back to names.
 func (w *walk) tupleOf(n store.ObjectID, sh *shape, s *inspectedTuple) *tuple.Tuple {
-	symbols, subject := w.view.Symbols(), w.object(s.subject)
+	symbols := w.view.Symbols()
+	subject := w.object(s.subject)
 	key := symbols.Shape(sh.id)
 	t := &tuple.Tuple{
 		Object:     w.object(n),

@@ -81,7 +81,8 @@ func (g *Graph) Justify(ctx context.Context, v store.View, q *Query, choice Proo
 	facts, err := w.justify(atom{r.Program, r.Object}, choice)
 	if w.hasEnded() {
 		// Discard the facts, because an interrupted read may have missed a tuple.
-		facts, err = store.Facts{}, fmt.Errorf("justify: %w", w.err)
+		facts = store.Facts{}
+		err = fmt.Errorf("justify: %w", w.err)
 	}
 	w.end()
 	walks.Put(w)
@@ -115,7 +116,8 @@ func (w *walk) oldestProof(root atom, proof []tupleRead) []tupleRead {
 		w.nextDecision(0)
 		w.memory.kept = 0
 		if older, err := w.prove(root, probe); err == nil {
-			proof, high = older, probe
+			proof = older
+			high = probe
 		} else {
 			low = probe + 1
 		}
@@ -169,7 +171,9 @@ func (w *walk) prove(root atom, stableSince uint64) ([]tupleRead, error) {
 	j := justifier{w: w, stableSince: stableSince, proven: map[claim]*gate{}, width: 1 + w.g.thresholds.IdleTuples/widthGrowth}
 	for {
 		before := len(j.proven)
-		j.unproven, j.metCycle, j.metWideSet = map[claim]bool{}, false, false
+		j.unproven = map[claim]bool{}
+		j.metCycle = false
+		j.metWideSet = false
 		if top := j.solve(claim{w.g.programs[root.program].body, root.object, true}); top != nil {
 			return top.reads(), nil
 		}

@@ -222,7 +222,8 @@ func (j *justifier) addTargets(g *gate, sh *shape, program int32) {
 		return
 	}
 
-	w, first := j.w, len(g.inputs)
+	w := j.w
+	first := len(g.inputs)
 	for set, read := w.tupleSet(g.object, sh), 0; w.nextOrInvisible(&set) && !w.hasEnded(); read++ {
 		var found *reverseSearch
 		if !w.narrowing.isIdle() {

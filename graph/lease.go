@@ -65,7 +65,8 @@ func (w *walk) leaseMemory() error {
 		// rejection and end them.
 		searches.release()
 		searches.rejection = err
-		w.memory.leased, w.memory.rejection = 0, nil
+		w.memory.leased = 0
+		w.memory.rejection = nil
 		err = w.memory.raise(&w.budget, w.bytes())
 	}
 	return err
@@ -88,7 +89,8 @@ func (m *walkMemory) raise(b *budget, bytes int64) error {
 
 // release ends the lease, if there is one.
 func (m *walkMemory) release() {
-	m.kept, m.rejection = 0, nil
+	m.kept = 0
+	m.rejection = nil
 	if m.lease != nil {
 		m.lease.Release()
 		*m = walkMemory{}

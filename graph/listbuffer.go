@@ -46,7 +46,8 @@ func (l *list) emitAllowedNamed(n store.ObjectID) {
 		return
 	}
 	buf := &l.buffered
-	buf.objects[buf.n], buf.positions[buf.n] = n, l.position
+	buf.objects[buf.n] = n
+	buf.positions[buf.n] = l.position
 	buf.n++
 	if buf.n == buf.capacity {
 		buf.capacity = min(2*buf.capacity, maxBuffered)

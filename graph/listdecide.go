@@ -78,7 +78,11 @@ func (l *list) finishDecision(d *decider) {
 
 // nextDecision prepares a walk for another decision.
 func (w *walk) nextDecision(depth int) {
-	w.steps, w.reads, w.searchReads, w.skipped, w.caveats.time = 0, 0, 0, 0, 0
+	w.steps = 0
+	w.reads = 0
+	w.searchReads = 0
+	w.skipped = 0
+	w.caveats.time = 0
 	w.narrowing.nextDecision(w.g.thresholds.IdleTuples)
 	w.depth = depth
 	w.err = nil
@@ -97,9 +101,14 @@ func (w *walk) isReusable() bool {
 // reset discards all memoized values and errors of w, but keeps its query and its reverse searches.
 func (w *walk) reset() {
 	w.memo.reset()
-	w.groups.closures, w.groups.all = w.groups.closures[:0], w.groups.all[:0]
-	w.cycle, w.deep, w.solver, w.err = value{}, value{}, nil, nil
+	w.groups.closures = w.groups.closures[:0]
+	w.groups.all = w.groups.all[:0]
+	w.cycle = value{}
+	w.deep = value{}
+	w.solver = nil
+	w.err = nil
 	w.caveats.values = nil
 	clear(w.causes)
-	w.causes, w.caveats.missing = w.causes[:0], w.caveats.missing[:0]
+	w.causes = w.causes[:0]
+	w.caveats.missing = w.caveats.missing[:0]
 }

@@ -221,10 +221,12 @@ func (b *reverseIndexBuilder) addRewrite(i, to int32, guarded bool) {
 	// Only the base of an exclusion leads to results. Descend with a loop to save stack space, because
 	// exclusions may be nested thousands deep.
 	for b.g.rewrites[i].op == opExclusion {
-		i, guarded = b.g.rewrites[i].from, true
+		i = b.g.rewrites[i].from
+		guarded = true
 	}
 
-	g, r := b.g, b.g.rewrites[i]
+	g := b.g
+	r := b.g.rewrites[i]
 	switch r.op {
 	case opSelf:
 		b.add(source{opProbe, r.from}, reverseEdge{target: to, shape: -1, guarded: guarded})

@@ -203,7 +203,8 @@ func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
 		return
 	}
 
-	sh, reader := &l.g.shapes[edge.shape], l.reader
+	sh := &l.g.shapes[edge.shape]
+	reader := l.reader
 	if !l.canContinue() || !reader.chargeRead() {
 		return
 	}
@@ -311,7 +312,9 @@ func (l *objectList) addFinal(n store.ObjectID, isGuarded, isCertain bool) {
 func (l *objectList) allow(index int32) {
 	s := &l.states.entries[index]
 	s.mark = isCertain
-	program, n, from := s.program, s.object, origin{certain: true, steps: s.steps}
+	program := s.program
+	n := s.object
+	from := origin{certain: true, steps: s.steps}
 	if program == 0 {
 		l.emitAllowed(n)
 	}
@@ -346,7 +349,9 @@ func (l *objectList) processOpen(index int32) {
 		return
 	}
 	s.mark = isClosed
-	program, n, from := s.program, s.object, origin{steps: s.steps}
+	program := s.program
+	n := s.object
+	from := origin{steps: s.steps}
 	if program == 0 {
 		l.decideObject(n)
 	}

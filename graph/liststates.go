@@ -107,7 +107,8 @@ func (q *queue[T]) push(v T) { q.items = append(q.items, v) }
 
 func (q *queue[T]) pop() (v T, ok bool) {
 	if q.next == len(q.items) {
-		q.items, q.next = q.items[:0], 0
+		q.items = q.items[:0]
+		q.next = 0
 		return v, false
 	}
 	v = q.items[q.next]
@@ -121,5 +122,6 @@ func (q *queue[T]) reset() {
 	if cap(q.items) > limit {
 		q.items = nil
 	}
-	q.items, q.next = q.items[:0], 0
+	q.items = q.items[:0]
+	q.next = 0
 }

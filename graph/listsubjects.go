@@ -23,7 +23,8 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuery
 	cost, err := l.run(ctx, g, v, q, wanted, yield)
 	if err == nil && l.held.isYielded && l.held.hasLaterResults {
 		// The first pass continued after "*" only to find its exceptions. Resume there, as the next page would.
-		wanted.skip, wanted.choices = l.held.Position, l.held.Choices
+		wanted.skip = l.held.Position
+		wanted.choices = l.held.Choices
 		var more Cost
 		more, err = l.run(ctx, g, v, q, wanted, yield)
 		cost.Steps += more.Steps
@@ -43,8 +44,10 @@ func (l *subjectList) run(ctx context.Context, g *Graph, v store.View, q *Subjec
 
 	l.begin(ctx, g, v, yield, wanted)
 	l.current = certain
-	l.wildcard, l.wildcardListed = false, false
-	l.exceptions, l.attachesExceptions = q.Exceptions || q.AttachExceptions, q.AttachExceptions
+	l.wildcard = false
+	l.wildcardListed = false
+	l.exceptions = q.Exceptions || q.AttachExceptions
+	l.attachesExceptions = q.AttachExceptions
 	l.omitsConditional = q.OmitsConditional
 
 	l.runSubjects()
@@ -52,7 +55,8 @@ func (l *subjectList) run(ctx context.Context, g *Graph, v store.View, q *Subjec
 
 	a, err := l.end(&l.unnamed, &l.named)
 	cost := Cost{Steps: a.Steps, Reads: a.Reads}
-	l.common, l.operands = decisionKey{}, nil
+	l.common = decisionKey{}
+	l.operands = nil
 	for i := range l.todo {
 		l.todo[i].reset()
 	}
@@ -80,7 +84,9 @@ func (l *subjectList) resolve(ctx context.Context, g *Graph, v store.View, q *Su
 	}
 	s.ID = r.local(tuple.Object{Type: q.Type})
 	r.addSubject(s)
-	l.r, l.typ, l.program = r, s.Type, s.Program
+	l.r = r
+	l.typ = s.Type
+	l.program = s.Program
 	return nil
 }
 
@@ -426,7 +432,8 @@ func (l *subjectList) decideUnnamed() {
 		return
 	}
 
-	result.Position, result.Choices = l.position, l.choices
+	result.Position = l.position
+	result.Choices = l.choices
 	l.held = heldWildcard{Listed: result, isCollecting: true}
 	l.held.excluded.reset()
 }
@@ -470,9 +477,12 @@ func (l *subjectList) yieldHeld() {
 	if !l.held.isCollecting || !l.canContinue() {
 		return
 	}
-	l.position, l.choices = l.held.Position, l.held.Choices
+	l.position = l.held.Position
+	l.choices = l.held.Choices
 	l.emit(l.held.Listed)
-	l.held.isCollecting, l.held.isYielded, l.held.Excluded = false, !l.stopped, nil
+	l.held.isCollecting = false
+	l.held.isYielded = !l.stopped
+	l.held.Excluded = nil
 }
 
 // hasUnnamed reports whether rewrite i on object n might allow a subject that no tuple names.
@@ -493,7 +503,8 @@ func (l *subjectList) hasUnnamed(i int32, n store.ObjectID, s steps) bool {
 //   - It has the same decision as "*".
 //   - It is not an exception.
 func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
-	id, isRequested := "", true
+	id := ""
+	isRequested := true
 	if !l.held.isCollecting {
 		id, isRequested = l.candidate(n)
 	}

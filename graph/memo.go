@@ -104,8 +104,13 @@ type memo struct {
 
 func (m *memo) reset() {
 	m.table.reset()
-	m.entries, m.provisional, m.stack = m.entries[:0], m.provisional[:0], m.stack[:0]
-	m.stratum, m.decision, m.low, m.truncated = 0, 0, noLow, false
+	m.entries = m.entries[:0]
+	m.provisional = m.provisional[:0]
+	m.stack = m.stack[:0]
+	m.stratum = 0
+	m.decision = 0
+	m.low = noLow
+	m.truncated = false
 }
 
 // shrink frees tables that grew for an unusually large query.
@@ -156,7 +161,8 @@ func (w *walk) lookup(index int32) (v value, known bool) {
 		return value{}, false
 	default:
 		// The depth limit could give a different value at this depth, so evaluate the entry again.
-		e.state, e.value = stale, value{}
+		e.state = stale
+		e.value = value{}
 		return value{}, false
 	}
 
@@ -174,15 +180,18 @@ func (w *walk) fixpoint(index int32) value {
 
 	e := &m.entries[index]
 	program, n := e.program, e.object
-	e.state, e.position = inProgress, int32(len(m.stack))
-	e.stratum, e.depth = m.stratum, int32(w.depth)
+	e.state = inProgress
+	e.position = int32(len(m.stack))
+	e.stratum = m.stratum
+	e.depth = int32(w.depth)
 	e.decision = m.decision
 	m.stack = append(m.stack, index)
 
 	var v value
 	for again := true; again; {
 		w.steps++
-		m.low, m.truncated = noLow, false
+		m.low = noLow
+		m.truncated = false
 		m.entries[index].read = false
 		v = w.body(program, n)
 		if v.truth == aborted {
@@ -233,10 +242,12 @@ func (m *memo) complete(index int32, mark int) {
 		m.truncated = false
 	}
 
-	e.state, e.truncated = final, m.truncated
+	e.state = final
+	e.truncated = m.truncated
 	switch {
 	case m.low < e.position:
-		e.state, e.low = provisional, m.low
+		e.state = provisional
+		e.low = m.low
 		for _, i := range m.provisional[mark:] {
 			m.entries[i].low = min(m.entries[i].low, m.low)
 		}
@@ -254,7 +265,8 @@ func (m *memo) complete(index int32, mark int) {
 // first entry. Truncation by the depth limit spreads from any entry to the whole cycle, except to denied
 // entries.
 func (m *memo) finalize(index int32, mark int) {
-	head, truncated := &m.entries[index], m.truncated
+	head := &m.entries[index]
+	truncated := m.truncated
 	for _, i := range m.provisional[mark:] {
 		e := &m.entries[i]
 		truncated = truncated || (e.state == provisional && e.low >= head.position && e.truncated)
@@ -268,7 +280,8 @@ func (m *memo) finalize(index int32, mark int) {
 		case e.low < head.position:
 			waiting = append(waiting, i)
 		default:
-			e.state, e.truncated = final, truncated && e.value.truth != denied
+			e.state = final
+			e.truncated = truncated && e.value.truth != denied
 		}
 	}
 	m.provisional = waiting

@@ -112,8 +112,11 @@ type searchAccount struct {
 func (e *narrowing) begin(mode SearchMode, idle int) {
 	e.end()
 	e.isEager = mode == SearchRandomly || mode == SearchForced
-	e.hasCompleted, e.isOff, e.memoryErr = false, mode == SearchNever, nil
-	e.root.isActive, e.root.path = false, nil
+	e.hasCompleted = false
+	e.isOff = mode == SearchNever
+	e.memoryErr = nil
+	e.root.isActive = false
+	e.root.path = nil
 	e.nextDecision(idle)
 }
 
@@ -132,7 +135,8 @@ func (e *narrowing) end() {
 		s.end()
 	}
 	e.searches = e.searches[:0]
-	e.begun, e.bytes = 0, 0
+	e.begun = 0
+	e.bytes = 0
 }
 
 // isIdle counts one tuple that the walk follows, and reports whether the decision is still too small to use
@@ -146,7 +150,8 @@ func (e *narrowing) isIdle() bool {
 // the values. The tuple set has object n and shape sh. Subjects that a complete reverse search has ruled out
 // are skipped.
 func (w *walk) anyTarget(n store.ObjectID, sh *shape, program int32) value {
-	out, isSpeculative := value{truth: denied}, w.narrowing.root.path != nil
+	out := value{truth: denied}
+	isSpeculative := w.narrowing.root.path != nil
 	if isSpeculative {
 		out = w.followPath(n, sh, program)
 		if out.isSettled() {
@@ -211,7 +216,9 @@ func (w *walk) narrow(to goal) *reverseSearch {
 	s := w.searchFor(to)
 	w.runSearch(s, credit)
 	if e := &w.narrowing; e.memory.rejection != nil && !w.hasEnded() {
-		e.isOff, e.hasCompleted, e.memoryErr = true, false, e.memory.rejection
+		e.isOff = true
+		e.hasCompleted = false
+		e.memoryErr = e.memory.rejection
 		e.end()
 		e.memory.release()
 		return nil
@@ -257,7 +264,8 @@ func (w *walk) searchFor(to goal) *pacedSearch {
 	s.searchAccount = searchAccount{goal: to, credit: -w.g.thresholds.IdleCredit, nextChoice: w.g.thresholds.FirstChoice}
 	switch {
 	case w.shortcut.mode == SearchForced:
-		s.credit, s.nextChoice = math.MaxInt/2, 0
+		s.credit = math.MaxInt / 2
+		s.nextChoice = 0
 	case e.isEager:
 		s.credit = 0
 	}

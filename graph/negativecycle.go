@@ -81,7 +81,8 @@ func (w *walk) solve(program int32, n store.ObjectID) value {
 // solverValue returns the solver's current value for a program on object n. If necessary, it adds a memo
 // entry, which the current round will evaluate.
 func (w *walk) solverValue(program int32, n store.ObjectID) value {
-	s, m := w.solver, &w.memo
+	s := w.solver
+	m := &w.memo
 	if _, ok := m.table.find(program, n); !ok {
 		if w.depth > w.limits.Depth {
 			return w.tooDeep()
@@ -105,7 +106,8 @@ func (w *walk) solverValue(program int32, n store.ObjectID) value {
 // round recomputes one bound of every entry: the upper bound if the argument is true, and the lower bound
 // otherwise. It reports whether any bound changed or any entry was added. If ok is false, the walk must stop.
 func (w *walk) round(high bool) (changed, ok bool) {
-	solver, memo := w.solver, &w.memo
+	solver := w.solver
+	memo := &w.memo
 	solver.high = high
 	before := len(memo.entries)
 	for i := range memo.entries {
@@ -147,7 +149,8 @@ func (w *walk) round(high bool) (changed, ok bool) {
 	// rest on a failure that no longer occurs, and could alternate forever. So start again with all entries.
 	if memo.truncated && len(memo.entries) > before {
 		for i := range memo.entries {
-			solver.lows[i], solver.highs[i] = value{truth: denied}, value{truth: allowed}
+			solver.lows[i] = value{truth: denied}
+			solver.highs[i] = value{truth: allowed}
 		}
 	}
 	return changed, true
@@ -158,7 +161,8 @@ func (w *walk) round(high bool) (changed, ok bool) {
 // have.
 func (s *solver) negate(w *walk, i int32, n store.ObjectID) value {
 	fixed, high := s.fixed, s.high
-	s.fixed, s.high = true, false
+	s.fixed = true
+	s.high = false
 	low := w.eval(i, n)
 	s.high = true
 	top := w.eval(i, n)

@@ -50,7 +50,8 @@ func newOperandChooser(w *walk, reads int, earlier Choices) *operandChooser {
 	c := &operandChooser{w: w, reads: reads, chosen: map[int32]int{}}
 	const choiceBytes = 5
 	for rest := []byte(earlier); len(rest) >= choiceBytes; rest = rest[choiceBytes:] {
-		i, position := binary.BigEndian.Uint32(rest), int(rest[choiceBytes-1])
+		i := binary.BigEndian.Uint32(rest)
+		position := int(rest[choiceBytes-1])
 		if int64(i) < int64(len(w.g.rewrites)) && w.g.rewrites[i].op == opIntersection && position < len(w.g.operandsOf(int32(i))) {
 			c.chosen[int32(i)] = position
 			c.estimates += len(w.g.operandsOf(int32(i)))

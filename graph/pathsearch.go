@@ -409,7 +409,8 @@ func (s *pathSearch) insert(v *vertex, d *derivation) bool {
 	v.best = append(v.best, d)
 	slices.SortStableFunc(v.best, compareDerivations)
 	if len(v.best) > s.limit {
-		v.best, s.hasMore = v.best[:s.limit], true
+		v.best = v.best[:s.limit]
+		s.hasMore = true
 	}
 	return slices.Contains(v.best, d)
 }

@@ -118,7 +118,8 @@ func (g *Graph) computeReach(pacer *pace.Pacer, users [][]int32) {
 	g.programReach = make([]uint64, len(g.programs)*g.words)
 
 	// Start each program with the kinds that it allows by itself.
-	todo, waiting := make([]int32, len(g.programs)), make([]bool, len(g.programs))
+	todo := make([]int32, len(g.programs))
+	waiting := make([]bool, len(g.programs))
 	for p := range g.programs {
 		kinds := g.programKinds(int32(p))
 		setBit(kinds, g.usersetKind(int32(p)))
@@ -126,7 +127,8 @@ func (g *Graph) computeReach(pacer *pace.Pacer, users [][]int32) {
 			pacer.Step(r.size())
 			g.reachDirectly(kinds, r)
 		})
-		todo[p], waiting[p] = int32(p), true
+		todo[p] = int32(p)
+		waiting[p] = true
 	}
 
 	// Propagate each program's set to the programs that use it.

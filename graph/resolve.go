@@ -262,7 +262,8 @@ func (g *Graph) seek(v *store.View, q *Query, r *Resolved, keys []store.ObjectKe
 	}
 
 	for i := range q.Subjects {
-		s, out := &q.Subjects[i], &r.inline[i]
+		s := &q.Subjects[i]
+		out := &r.inline[i]
 		if i > 0 && s.Type == q.Subjects[i-1].Type {
 			out.Type = r.inline[i-1].Type
 		} else {
@@ -272,7 +273,8 @@ func (g *Graph) seek(v *store.View, q *Query, r *Resolved, keys []store.ObjectKe
 			}
 		}
 
-		out.Program, out.wildcardID = -1, 0
+		out.Program = -1
+		out.wildcardID = 0
 		if s.Relation != "" && s.Relation != tuple.NonUserset {
 			out.Program, ok = g.types[out.Type].relations[s.Relation]
 			if !ok {
@@ -287,8 +289,11 @@ func (g *Graph) seek(v *store.View, q *Query, r *Resolved, keys []store.ObjectKe
 	}
 
 	// The fields are set one by one, because overwriting all of r would cost as much as the lookups.
-	r.Program, r.n = program, int32(n)
-	r.Context, r.Now, r.Scheduler = q.Context, q.Now, q.Scheduler
+	r.Program = program
+	r.n = int32(n)
+	r.Context = q.Context
+	r.Now = q.Now
+	r.Scheduler = q.Scheduler
 	r.limits = q.Limits.withDefaults()
 	return n + 1
 }
@@ -305,7 +310,8 @@ func (g *Graph) finishResolve(v *store.View, q *Query, r *Resolved, ids []store.
 	}
 	r.Object = ids[0]
 
-	subjects, inOrder := r.inline[:r.n], true
+	subjects := r.inline[:r.n]
+	inOrder := true
 	for i := range subjects {
 		s := &subjects[i]
 		s.ID = ids[1+i]

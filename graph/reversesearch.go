@@ -64,7 +64,8 @@ type searchStart struct {
 func (s *reverseSearch) begin(w *walk, index *reverseIndex) {
 	s.end()
 	s.table.reset()
-	s.index, s.current = index, -1
+	s.index = index
+	s.current = -1
 
 	for _, subject := range w.subjectsByName() {
 		if subject.Program >= 0 {
@@ -156,12 +157,14 @@ func (s *reverseSearch) nextEdge() bool {
 	for len(s.edges) == 0 {
 		switch last := len(s.starts) - 1; {
 		case last >= 0:
-			s.from, s.edges = s.starts[last].id, s.starts[last].edges
+			s.from = s.starts[last].id
+			s.edges = s.starts[last].edges
 			s.starts = s.starts[:last]
 		case int(s.current)+1 < len(s.states):
 			s.current++
 			state := s.states[s.current]
-			s.from, s.edges = state.object, s.index.viaTuples[state.number]
+			s.from = state.object
+			s.edges = s.index.viaTuples[state.number]
 		default:
 			return false
 		}
@@ -184,7 +187,8 @@ func (s *reverseSearch) openTupleSet(w *walk) {
 	}
 	s.progress.size += len(s.contextual) + s.stored.MaxLen()
 	if s.isEstimate && !s.index.hasEdges(s.edge.target) {
-		s.contextual, s.stored = nil, store.Iter{}
+		s.contextual = nil
+		s.stored = store.Iter{}
 	}
 }
 

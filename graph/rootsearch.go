@@ -48,7 +48,9 @@ func (w *walk) beginRootSearch(program int32, object store.ObjectID) {
 	// Do not use the root search in a list or a session. The search can stop the walk midway, which discards
 	// the memo that they rely on.
 	r.isActive = !w.reusesMemo
-	r.program, r.object, r.paid = program, object, w.g.thresholds.ExpensiveWalk
+	r.program = program
+	r.object = object
+	r.paid = w.g.thresholds.ExpensiveWalk
 	if w.shortcut.mode == SearchRandomly {
 		r.paid = 0
 	}
@@ -70,7 +72,8 @@ func (w *walk) searchForRoot() {
 		r.isActive = false
 		w.speculate(s.pathTo(w.g, r.object))
 	case s.isUsable():
-		r.result, w.err = value{truth: denied}, errDecided
+		r.result = value{truth: denied}
+		w.err = errDecided
 	}
 }
 
@@ -93,15 +96,18 @@ func (w *walk) speculate(path map[tupleSetID]store.ObjectID) {
 	speculative := walks.Get().(*walk)
 	speculative.begin(w.ctx, w.g, &w.view, &query)
 	speculative.shortcut.isOff = true
-	speculative.narrowing.root.path, speculative.narrowing.root.strayed = path, 0
+	speculative.narrowing.root.path = path
+	speculative.narrowing.root.strayed = 0
 
 	v := speculative.call(r.program, r.object)
 	w.steps += speculative.steps
 	w.searchReads += speculative.totalReads()
 	switch {
 	case v.truth == allowed || v.truth == denied:
-		r.result, w.err = value{truth: v.truth}, errDecided
-		w.since, w.until = max(w.since, speculative.since), min(w.until, speculative.until)
+		r.result = value{truth: v.truth}
+		w.err = errDecided
+		w.since = max(w.since, speculative.since)
+		w.until = min(w.until, speculative.until)
 	case speculative.memory.rejection == nil && !errors.As(speculative.err, new(*LimitError)):
 		// Exceeding the speculative walk's own limits is harmless, but a scheduler error ends the whole
 		// query.

@@ -132,7 +132,8 @@ func (g *Graph) RowFilter(ctx context.Context, v store.View, q *ObjectsQuery, o 
 
 	if tooLarge, ok := errors.AsType[*FilterSizeError](err); ok {
 		// Report the size as the cause, even if the search for a smaller filter later reached another limit.
-		tooLarge.WithinColumns, aborted = g.withinColumns(&columns, tooLarge.Column), nil
+		tooLarge.WithinColumns = g.withinColumns(&columns, tooLarge.Column)
+		aborted = nil
 	}
 	if err := cmp.Or(aborted, err); err != nil {
 		return RowFilter{}, cost, fmt.Errorf("build row filter: %w", err)
@@ -232,7 +233,8 @@ func isTooLarge(err error) bool { return errors.As(err, new(*FilterSizeError)) }
 // It tries dropping each column in turn. If another column then makes the filter too large, it drops that
 // column as well.
 func (b *filterBuilder) buildWithFewerColumns() (_ RowFilter, ok bool) {
-	all, kept := b.columns, b.reader.memory.kept
+	all := b.columns
+	kept := b.reader.memory.kept
 	for _, dropped := range all {
 		b.columns = slices.Clone(all)
 		for dropped != nil && dropped.name != b.within.Column && len(b.columns) > 1 && !b.reader.hasEnded() {
@@ -260,7 +262,9 @@ func (b *filterBuilder) buildWithFewerColumns() (_ RowFilter, ok bool) {
 // planWithColumns expands the permission into a formula, and solves it under the assumption that a row has no
 // tuples besides its columns.
 func (b *filterBuilder) planWithColumns() (*filterPlan, error) {
-	b.values, b.missing, b.formulaSteps = map[literal]literalValues{}, nil, 0
+	b.values = map[literal]literalValues{}
+	b.missing = nil
+	b.formulaSteps = 0
 
 	e := formulaExpander{b: b, isActive: map[int32]bool{}}
 	root := e.program(b.r.Program, false)

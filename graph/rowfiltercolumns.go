@@ -78,7 +78,8 @@ func (g *Graph) resolveColumns(typ int32, o *FilterOptions) (filterColumns, erro
 }
 
 func (g *Graph) resolveWithin(typ int32, t *filterColumns, within *ColumnValues) (predicate.Predicate, error) {
-	c, relation := t.columnNamed(within.Column), predicate.RelationOf(within.Column)
+	c := t.columnNamed(within.Column)
+	relation := predicate.RelationOf(within.Column)
 	var hint string
 	switch {
 	case c == nil:

@@ -126,7 +126,8 @@ func (b *filterBuilder) matchesRow(p predicate.Predicate, n store.ObjectID) bool
 // hasValue reports whether object n has one of the given IDs in column c, judging by its visible stored
 // tuples. The IDs must be sorted.
 func (b *filterBuilder) hasValue(n store.ObjectID, c *filterColumn, ids []string) bool {
-	w, sh := b.reader, &b.g.shapes[c.shape]
+	w := b.reader
+	sh := &b.g.shapes[c.shape]
 	if isLocal(n) || !b.view.MayHave(n, sh.id) {
 		return false
 	}

@@ -55,9 +55,11 @@ func joinFormulas(isIntersection bool, parts ...*formula) *formula {
 		}
 
 		if isIntersection {
-			f.needsOwn, f.needsGrant = f.needsOwn || part.needsOwn, f.needsGrant || part.needsGrant
+			f.needsOwn = f.needsOwn || part.needsOwn
+			f.needsGrant = f.needsGrant || part.needsGrant
 		} else {
-			f.needsOwn, f.needsGrant = f.needsOwn && part.needsOwn, f.needsGrant && part.needsGrant
+			f.needsOwn = f.needsOwn && part.needsOwn
+			f.needsGrant = f.needsGrant && part.needsGrant
 		}
 	}
 
@@ -112,7 +114,8 @@ func (e *formulaExpander) program(p int32, isNegated bool) *formula {
 }
 
 func (e *formulaExpander) rewrite(i int32, isNegated bool) *formula {
-	g, r := e.b.g, e.b.g.rewrites[i]
+	g := e.b.g
+	r := e.b.g.rewrites[i]
 	if e.err == nil {
 		e.err = e.b.chargeFormulaSteps(r.size())
 	}

@@ -178,10 +178,12 @@ func (b *filterBuilder) listValues(l literal, effort int) ([]string, error) {
 	}
 
 	r := b.r
-	r.Program, r.limits.List = l.target, effort
+	r.Program = l.target
+	r.limits.List = effort
 	r.limits.Depth-- // A value is one step away from its row.
 
-	found, keptBefore := literalValues{effort: math.MaxInt}, b.reader.memory.kept
+	found := literalValues{effort: math.MaxInt}
+	keptBefore := b.reader.memory.kept
 	err := b.runList(r, selection{maxEstimateReads: effort}, func(value Listed) bool {
 		found.err = value.Err
 		if found.err == nil && b.counts(value.Decision, value.Missing, l.isNegated) {
@@ -195,13 +197,15 @@ func (b *filterBuilder) listValues(l literal, effort int) ([]string, error) {
 	})
 
 	if limit, ok := errors.AsType[*LimitError](err); ok && limit.Limit == LimitReads {
-		found.err, found.effort = tooExpensive, effort
+		found.err = tooExpensive
+		found.effort = effort
 	} else {
 		b.reader.err = cmp.Or(b.reader.err, err)
 	}
 	found.err = cmp.Or(b.reader.err, found.err)
 	if found.err != nil {
-		found.ids, b.reader.memory.kept = nil, keptBefore
+		found.ids = nil
+		b.reader.memory.kept = keptBefore
 	}
 
 	slices.Sort(found.ids)

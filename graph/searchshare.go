@@ -27,7 +27,8 @@ type outlineEdge struct {
 // outlines returns the outline of each program for which isUnion is true. It reports false if the
 // outlines exceed MaxOutlineEdges.
 func (g *Graph) outlines(pacer *pace.Pacer, isUnion []bool) ([]outline, bool) {
-	all, edgeCount := make([]outline, len(g.programs)), 0
+	all := make([]outline, len(g.programs))
+	edgeCount := 0
 	for p := range all {
 		if !isUnion[p] {
 			continue

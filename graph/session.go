@@ -50,7 +50,8 @@ func (s *Session) Check(o tuple.Object, permission string, subject tuple.Subject
 			return Denied, 0, err
 		}
 		s.subject = subject
-		s.r.inline[0], s.r.n = resolved, 1
+		s.r.inline[0] = resolved
+		s.r.n = 1
 		w.reset()
 		w.begin(s.ctx, s.g, &s.view, &s.r)
 		w.reusesMemo = true

@@ -83,7 +83,8 @@ func (g *Graph) numberKinds() {
 			*kind = n
 			n++
 		}
-		kinds[sh.id], numbers[sh.id] = *kind, kind
+		kinds[sh.id] = *kind
+		numbers[sh.id] = kind
 	}
 
 	g.subjectKinds = store.NewKinds(kinds)

@@ -118,7 +118,8 @@ func (w *walk) nextOrInvisible(r *tupleSetIter) bool {
 		}
 
 		if w.hasEnded() || !w.chargeRead() {
-			r.value, r.isVisible = value{truth: aborted}, true
+			r.value = value{truth: aborted}
+			r.isVisible = true
 			r.contextual, r.stored = nil, store.Iter{}
 		}
 		return true

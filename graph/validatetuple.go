@@ -49,7 +49,8 @@ func (g *Graph) shapeOf(typ, relation string, s tuple.Subject) *shape {
 		return nil
 	}
 
-	subjectForm, subjectProgram := plain, int32(-1)
+	subjectForm := plain
+	subjectProgram := int32(-1)
 	switch {
 	case s.IsWildcard():
 		subjectForm = wildcard

@@ -50,7 +50,8 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 		return nil, "", err
 	}
 
-	id, secret := credential.NewID(accessKeyPrefix), credential.NewAccessSecret()
+	id := credential.NewID(accessKeyPrefix)
+	secret = credential.NewAccessSecret()
 	op, err := s.change(ctx, call, "CreateAccessKey", "Create access key", func(c *change) error {
 		a, err := c.keyAccount(accountID, "iam.accessKeys.create")
 		if err != nil {

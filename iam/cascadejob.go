@@ -123,7 +123,8 @@ func (w *cascade) deleteLeaf(r Resource) (gone bool, err error) {
 // deleteAccount deletes a service account. If the account is an owner, it is deleted in a separate command.
 // Otherwise the check for a remaining owner could count an account that the same command deletes.
 func (w *cascade) deleteAccount(r Resource) (gone bool, err error) {
-	c, who := w.c, Subject{ServiceAccount, r.ID}
+	c := w.c
+	who := Subject{ServiceAccount, r.ID}
 	if c.hasOwnerRole(who) {
 		if len(c.write.Updates) > 0 {
 			return false, nil

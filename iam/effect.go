@@ -289,7 +289,8 @@ func compareLogins(old, next *Login) effect {
 		return adds
 	}
 	// Revoking a login also updates ExpiresAt to the login's effective end, so ignore that field.
-	old.RevokedIn, old.ExpiresAt = next.RevokedIn, next.ExpiresAt
+	old.RevokedIn = next.RevokedIn
+	old.ExpiresAt = next.ExpiresAt
 	return disables
 }
 
@@ -322,7 +323,9 @@ func compareProviders(old, next *Provider) effect {
 		return disables
 	}
 	// These fields are derived from the others, so they have no effect of their own.
-	old.Restricted, old.LoginsSince, old.AgeChanges = next.Restricted, next.LoginsSince, next.AgeChanges
+	old.Restricted = next.Restricted
+	old.LoginsSince = next.LoginsSince
+	old.AgeChanges = next.AgeChanges
 	e := compareLists(&old.ClientIDs, next.ClientIDs)
 	if e == narrows && next.SealedSecret == nil {
 		old.SealedSecret = nil

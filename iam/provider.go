@@ -211,9 +211,13 @@ func (s *Service) Provider(ctx context.Context, call *Call, federationID string)
 	if err != nil || p.isSet() {
 		return &p, err
 	}
-	what, fix, command := "federation "+federationID, "check the ID of the federation", "federation update "+federationID
+	what := "federation " + federationID
+	fix := "check the ID of the federation"
+	command := "federation update " + federationID
 	if federationID == "" {
-		what, fix, command = "user accounts", "set --federation to the ID of your federation", "admin provider"
+		what = "user accounts"
+		fix = "set --federation to the ID of your federation"
+		command = "admin provider"
 	}
 	return nil, &Error{
 		Reason:  apierr.ResourceNotFound,

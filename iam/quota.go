@@ -345,9 +345,11 @@ func (c *change) overLimit(err error) error {
 
 // checkLimit returns an error if limit is out of range.
 func (q *quota) checkLimit(limit *int64) error {
-	highest, fix := int64(maxQuotaLimit), "use 0 to 1,000,000,000, or none"
+	highest := int64(maxQuotaLimit)
+	fix := "use 0 to 1,000,000,000, or none"
 	if *q == memoryQuota {
-		highest, fix = maxMemoryLimit, "use a number of bytes up to 1 PiB, or none"
+		highest = maxMemoryLimit
+		fix = "use a number of bytes up to 1 PiB, or none"
 	}
 	if limit != nil && (*limit < 0 || *limit > highest) {
 		return invalid("limit", strconv.FormatInt(*limit, 10), "invalid limit", fix)

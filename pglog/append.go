@@ -152,7 +152,8 @@ func (l *Log) syncOutdated() error {
 // sendAppend sends r to the database, normally in one statement with the appends of other tenants. It sends r
 // by itself if the entry is large or the tenant's head was repeatedly locked.
 func (l *Log) sendAppend(r *appendRequest) error {
-	n, c := l.node, &l.copy
+	n := l.node
+	c := &l.copy
 	var err error
 	switch {
 	case len(r.entry.data) > maxSharedBytes:
@@ -216,7 +217,10 @@ func (n *Node) sendAppends(ctx context.Context, pool *pgconnect.Lane, requests [
 	var revision uint64
 	read := scanEach(func() {
 		r := requests[item-1]
-		r.outcome, r.previousID, r.logBytes, r.snapshotDue = row.outcome, row.previousID, row.logBytes, row.snapshotDue
+		r.outcome = row.outcome
+		r.previousID = row.previousID
+		r.logBytes = row.logBytes
+		r.snapshotDue = row.snapshotDue
 		r.entry.revision = revision
 	}, &item, &row.outcome, &revision, &row.logBytes, &row.previousID, &row.snapshotDue)
 
@@ -238,7 +242,9 @@ func (n *Node) sendAppends(ctx context.Context, pool *pgconnect.Lane, requests [
 func (l *Log) applyAppended(r *appendRequest) error {
 	c := &l.copy
 	h := l.head
-	h.position, h.logBytes, h.size = r.entry.position, r.logBytes, r.size
+	h.position = r.entry.position
+	h.logBytes = r.logBytes
+	h.size = r.size
 	if c.store == l.store && r.previousID == c.applied.id {
 		if err := l.apply(r.entry); err != nil {
 			return l.closeCorrupt(err)

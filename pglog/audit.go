@@ -181,7 +181,8 @@ func (r *pageReader) read(ctx context.Context) error {
 func (r *pageReader) nextRows(ctx context.Context, low, high int64) ([]auditRow, error) {
 	order := `position`
 	if r.query.NewestFirst {
-		order, high = `position DESC`, min(high, r.at.Position)
+		order = `position DESC`
+		high = min(high, r.at.Position)
 	} else {
 		low = max(low, r.at.Position)
 	}

@@ -211,9 +211,11 @@ func (l *Log) startWorker() {
 func (l *Log) work() {
 	for l.node.running.Err() == nil {
 		l.mu.Lock()
-		result, hasCommands := l.nextSync, l.queue.Len() > 0
+		result := l.nextSync
+		hasCommands := l.queue.Len() > 0
 		needsSync := result != nil || l.announced > l.store.Revision()
-		l.nextSync, l.announced = nil, 0
+		l.nextSync = nil
+		l.announced = 0
 		l.isWorking = needsSync || hasCommands
 		l.mu.Unlock()
 		if !needsSync && !hasCommands {

@@ -136,7 +136,8 @@ func (l *Log) maintain(ctx context.Context) (revision uint64, next int64, err er
 	}
 
 	// Read the revision first, so that the due time computed below accounts for all entries up to it.
-	revision, next = l.currentHead().revision, never
+	revision = l.currentHead().revision
+	next = never
 	isSettled, err := l.saveSnapshotIfWorthwhile(ctx)
 	switch {
 	case err != nil:

@@ -137,10 +137,13 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	}
 
 	n := &Node{config: c, log: c.Log, symbols: store.New(store.Options{}).Symbols(), savers: make(chan struct{}, maxSavers)}
-	n.roster, n.alarms = newRoster(), commitlog.NewAlarms(c.Log)
-	n.memory, n.maintainers = newMemory(c.MemoryLimit, n.evictFor), make(chan struct{}, maxMaintainers)
+	n.roster = newRoster()
+	n.alarms = commitlog.NewAlarms(c.Log)
+	n.memory = newMemory(c.MemoryLimit, n.evictFor)
+	n.maintainers = make(chan struct{}, maxMaintainers)
 	n.queueBudget = queue.NewBudget(c.MemoryLimit)
-	n.callerLoads, n.largeLoads = &work.Budget{Limit: maxCallerLoads}, &work.Budget{Limit: 1}
+	n.callerLoads = &work.Budget{Limit: maxCallerLoads}
+	n.largeLoads = &work.Budget{Limit: 1}
 	n.corrupt = &corruptTenants{alarms: n.alarms, heads: map[string]head{}}
 
 	var err error

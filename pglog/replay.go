@@ -124,7 +124,9 @@ func (n *Node) fillAudit(ctx context.Context, tenant string, target uint64) erro
 		}
 
 		if done != previous {
-			previous, attempts, failure = done, 0, nil
+			previous = done
+			attempts = 0
+			failure = nil
 		}
 
 		switch {
@@ -271,7 +273,8 @@ func (r *replay) dropCopy() {
 // that had the same name.
 func (r *replay) load(ctx context.Context, revision uint64) error {
 	h := r.head
-	h.name, h.position = h.tenant, position{revision: revision}
+	h.name = h.tenant
+	h.position = position{revision: revision}
 	err := r.node.queryAsCaller(ctx, scanEach(nil, &h.id, &h.firstRevision), `SELECT id, CASE WHEN $3 <= revision THEN $3
 			ELSE (SELECT coalesce(max(revision), 1) FROM pemba_log.entries WHERE tenant = $1 AND revision <= $2 AND creates_tenant) END
 		FROM pemba_log.entries WHERE tenant = $1 AND revision = $2`, h.tenant, revision, h.firstRevision)

@@ -180,7 +180,8 @@ func (n *Node) readSnapshotState(ctx context.Context, tenant string) (s snapshot
 // saveSnapshotIfWorthwhile saves a snapshot if that would make loads significantly faster or smaller. It
 // returns false if another snapshot is in progress, in which case the caller should try again later.
 func (l *Log) saveSnapshotIfWorthwhile(ctx context.Context) (isSettled bool, err error) {
-	h, size := l.currentHead(), l.liveSize()
+	h := l.currentHead()
+	size := l.liveSize()
 	if h.logBytes < minMaintainedLog {
 		return true, nil
 	}
@@ -226,7 +227,8 @@ func (l *Log) saveSnapshot(ctx context.Context, c *capture, due int64) (isSaved 
 		return false, nil
 	}
 
-	n, h := l.node, &c.head
+	n := l.node
+	h := &c.head
 	l.usage.captures.Add(1)
 	defer l.usage.captures.Add(-1)
 

@@ -69,7 +69,8 @@ func (n *Node) ownStatus() commitlog.NodeStatus {
 		Alarms:             n.alarms.Active(),
 	}
 	if addr := n.roster.clientAddr.Load(); addr != nil {
-		s.ClientAddr, s.Ready = *addr, n.Ready()
+		s.ClientAddr = *addr
+		s.Ready = n.Ready()
 	}
 	return s
 }

@@ -238,7 +238,8 @@ func (l *Log) closeCorrupt(err error) error {
 	l.isReady.Store(false)
 	l.store.Drop(store.SystemTenant)
 	l.drop()
-	l.copy.corruption, l.copy.corruptAt = err, monotonic()
+	l.copy.corruption = err
+	l.copy.corruptAt = monotonic()
 	if errors.Is(err, commitlog.ErrCorrupt) {
 		l.node.corrupt.add(l.copy.base)
 	}

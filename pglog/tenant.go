@@ -142,7 +142,8 @@ func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
 			_, _ = rand.Read(change.head.identity[:])
 		}
 
-		change.name, change.isFirst = c.Tenant, true
+		change.name = c.Tenant
+		change.isFirst = true
 		change.commands = change.head.initCommands(c.FeatureLevel)
 		if c.Tenant != store.SystemTenant {
 			change.commands = append(change.commands, c)

@@ -32,9 +32,12 @@ func (l *Log) addTerm(ctx context.Context, change *headChange) error {
 	h.incarnation = max(h.incarnation, uint64(max(template.Time, 0)/1000)) + 1 + rand.Uint64N(1<<24)
 
 	begin, end := template, template
-	begin.Kind, begin.Tenant, begin.NewIncarnation = store.KindIncarnation, "", h.incarnation
+	begin.Kind = store.KindIncarnation
+	begin.Tenant = ""
+	begin.NewIncarnation = h.incarnation
 	if h.isRecovering {
-		begin.Actor, old.Revision = actor, min(h.safeRevision, h.revision)
+		begin.Actor = actor
+		old.Revision = min(h.safeRevision, h.revision)
 	}
 	end.Records = []store.RecordUpdate{store.EndTerm(old)}
 	change.commands = append(change.commands, begin, end)
@@ -74,7 +77,8 @@ func (l *Log) renewTerm() error {
 // reportLoss alerts all nodes that the database has lost this log's last applied entry. On success, it
 // returns errLost, which makes Log.sync retry and reload the tenant.
 func (l *Log) reportLoss() error {
-	n, c := l.node, &l.copy
+	n := l.node
+	c := &l.copy
 	if l.isReady.Swap(false) {
 		n.log.Warn("the database has lost acknowledged writes of a tenant", "tenant", l.tenant, "revision", c.applied.revision)
 	}
@@ -84,6 +88,7 @@ func (l *Log) reportLoss() error {
 		// Keep the working copy's position, so that the next attempt detects the loss again.
 		return fmt.Errorf("record the loss: %w", err)
 	}
-	c.store, c.applied = nil, position{}
+	c.store = nil
+	c.applied = position{}
 	return errLost
 }

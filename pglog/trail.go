@@ -154,7 +154,8 @@ func (t *trail) flush(ctx context.Context) error {
 	}
 
 	t.mu.Lock()
-	rows, lost := slices.Clone(t.queue), t.lostCalls
+	rows := slices.Clone(t.queue)
+	lost := t.lostCalls
 	t.lostCalls = 0
 	t.mu.Unlock()
 	if lost > 0 {
@@ -215,7 +216,8 @@ func (t *trail) resolve(ctx context.Context) error {
 	names := make([]string, len(calls))
 	times := make([]time.Time, len(calls))
 	for i := range calls {
-		names[i], times[i] = calls[i].Tenant, calls[i].time
+		names[i] = calls[i].Tenant
+		times[i] = calls[i].time
 	}
 	var item int
 	var incarnation uint64

@@ -50,7 +50,8 @@ func (l *Log) chargeStore(c *charge, name string) {
 	if v, err := l.store.View(name, 0); err == nil {
 		anchor = v.Symbols()
 	}
-	m, u := l.node.memory, &l.usage
+	m := l.node.memory
+	u := &l.usage
 	// Use a weak pointer. A strong one would keep the node, and therefore the anchor, reachable forever.
 	ledger := weak.Make(m)
 	runtime.AddCleanup(anchor, func(c *charge) {
@@ -66,7 +67,8 @@ func (l *Log) chargeStore(c *charge, name string) {
 	if u.charge != nil {
 		m.markEvictedLocked(u.charge, l.tenant)
 	}
-	u.charge, u.anchor = c, anchor
+	u.charge = c
+	u.anchor = anchor
 	m.setLocked(c, charge{u.kind, size})
 	if u.kind == forEvicted {
 		m.markEvictedLocked(c, l.tenant)
@@ -75,7 +77,8 @@ func (l *Log) chargeStore(c *charge, name string) {
 
 // chargeAsEvicted reclassifies the log's memory as evicted, after the log has been removed from Node.logs.
 func (l *Log) chargeAsEvicted() {
-	m, u := l.node.memory, &l.usage
+	m := l.node.memory
+	u := &l.usage
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	u.kind = forEvicted

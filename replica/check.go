@@ -83,7 +83,8 @@ func (r *Replica) BatchCheck(ctx context.Context, checks []client.Check) (client
 		return client.BatchCheckResponse{}, nil
 	}
 
-	tenant, requested := cmp.Or(checks[0].Tenant, r.config.Tenant), checks[0].Consistency
+	tenant := cmp.Or(checks[0].Tenant, r.config.Tenant)
+	requested := checks[0].Consistency
 	d, consistency, why := r.route(tenant, requested)
 	for i := range checks {
 		check := &checks[i]
@@ -106,7 +107,8 @@ func (r *Replica) BatchCheck(ctx context.Context, checks []client.Check) (client
 	checks = slices.Clone(checks)
 	return queryCluster(ctx, r, why, tenant, requested, func(consistency client.Consistency) (client.BatchCheckResponse, error) {
 		for i := range checks {
-			checks[i].Tenant, checks[i].Consistency = tenant, consistency
+			checks[i].Tenant = tenant
+			checks[i].Consistency = consistency
 		}
 		return r.client.BatchCheck(ctx, checks)
 	})

@@ -67,7 +67,8 @@ func (r *Replica) listObjects(ctx context.Context, q client.ObjectQuery, info *c
 			validateToken := func() error {
 				first := q
 				first.Limit = 1
-				first.IncludeConditional, first.IncludeErrors = true, true
+				first.IncludeConditional = true
+				first.IncludeErrors = true
 				_, err := r.client.ListObjectsPage(ctx, first)
 				return err
 			}
@@ -128,7 +129,8 @@ func (r *Replica) listSubjects(ctx context.Context, q client.SubjectQuery, info 
 			validateToken := func() error {
 				first := q
 				first.Limit = 1
-				first.IncludeConditional, first.IncludeErrors = true, true
+				first.IncludeConditional = true
+				first.IncludeErrors = true
 				_, err := r.client.ListSubjectsPage(ctx, first)
 				return err
 			}

@@ -41,7 +41,10 @@ func (r *Replica) localRowFilter(ctx context.Context, d dataset, q *client.RowFi
 		return nil, false
 	}
 	request := rowfilterpb.Request(message)
-	request.Subject, request.Context, request.Contextual, request.Consistency = query.Subject, query.Context, contextual, c
+	request.Subject = query.Subject
+	request.Context = query.Context
+	request.Contextual = contextual
+	request.Consistency = c
 	filter, err := d.Reader.RowFilter(ctx, request)
 	return filter, err == nil
 }

@@ -50,7 +50,8 @@ func elementsOf(typ *ParamType, argument any) iter.Seq2[*ParamType, any] {
 	return func(yield func(*ParamType, any) bool) {
 		for queue := []element{{typ, argument}}; len(queue) > 0; queue = queue[1:] {
 			e := queue[0]
-			inner, isAny := e.typ.Elem, e.typ.Name == "any"
+			inner := e.typ.Elem
+			isAny := e.typ.Name == "any"
 			if isAny {
 				inner = e.typ
 			}
@@ -97,7 +98,8 @@ func parseCompatNumber(value any) (*big.Float, bool) {
 	text, _ := value.(string)
 	precision := uint(64)
 	if n, ok := value.(json.Number); ok {
-		text, precision = n.String(), 53
+		text = n.String()
+		precision = 53
 	}
 	n, _, err := big.ParseFloat(text, 10, precision, big.ToNearestEven)
 	return n, err == nil

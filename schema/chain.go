@@ -84,7 +84,8 @@ func (s *Schema) WithPermission(typ string, r *Relation) *Schema {
 // appends the results to that definition.
 func (s *Schema) extended(added func(*Definition) []*Relation) *Schema {
 	out := *s
-	out.Definitions, out.Order = slices.Clone(s.Definitions), slices.Clone(s.Order)
+	out.Definitions = slices.Clone(s.Definitions)
+	out.Order = slices.Clone(s.Order)
 	copies := map[Decl]Decl{}
 	for i, d := range s.Definitions {
 		relations := added(d)
@@ -96,7 +97,8 @@ func (s *Schema) extended(added func(*Definition) []*Relation) *Schema {
 		if d.Members != nil {
 			longer.Members = slices.Concat(d.Members, (&Definition{Relations: relations}).sourceMembers())
 		}
-		out.Definitions[i], copies[d] = &longer, &longer
+		out.Definitions[i] = &longer
+		copies[d] = &longer
 	}
 	for i, d := range out.Order {
 		if longer := copies[d]; longer != nil {
@@ -163,7 +165,8 @@ func (l *lowering) lowerArrow(origin member, typ string, a *Arrow) {
 	if l.relations == nil {
 		l.index()
 	}
-	key, tupleset := member{typ, a.Tupleset + "->" + a.Target}, l.relations[member{typ, a.Tupleset}]
+	key := member{typ, a.Tupleset + "->" + a.Target}
+	tupleset := l.relations[member{typ, a.Tupleset}]
 	if tupleset == nil || l.isDone[key] {
 		return
 	}
@@ -172,7 +175,8 @@ func (l *lowering) lowerArrow(origin member, typ string, a *Arrow) {
 		l.stepsLeft--
 		if name := (member{t.Type, a.Target}); l.relations[name] == nil && l.relations[member{t.Type, rest.Tupleset}] != nil {
 			helper := &Relation{Name: a.Target, Rewrite: rest, Pos: rest.Pos}
-			l.relations[name], l.origins[helper] = helper, origin
+			l.relations[name] = helper
+			l.origins[helper] = origin
 			l.helpers[t.Type] = append(l.helpers[t.Type], helper)
 			l.helpersLeft--
 			l.lowerArrow(origin, t.Type, rest)
@@ -185,8 +189,10 @@ func (l *lowering) lowerArrow(origin member, typ string, a *Arrow) {
 }
 
 func (l *lowering) index() {
-	l.relations, l.helpers = map[member]*Relation{}, map[string][]*Relation{}
-	l.origins, l.isDone = map[*Relation]member{}, map[member]bool{}
+	l.relations = map[member]*Relation{}
+	l.helpers = map[string][]*Relation{}
+	l.origins = map[*Relation]member{}
+	l.isDone = map[member]bool{}
 	for _, d := range l.source.Definitions {
 		for _, r := range d.Relations {
 			l.relations[member{d.Name, r.Name}] = r

@@ -99,7 +99,8 @@ func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 		seeds:       map[changeSource][]seed{},
 		sameCaveats: map[string]bool{},
 	}
-	d.oldArrows, d.newArrows = newArrowInliner(d.old, d.new), newArrowInliner(d.new, d.old)
+	d.oldArrows = newArrowInliner(d.old, d.new)
+	d.newArrows = newArrowInliner(d.new, d.old)
 	for _, def := range new.Definitions {
 		if err := d.compareDefinition(def); err != nil {
 			return nil, err
@@ -232,7 +233,8 @@ func (d *differ) compareMember(m member, old, new *Relation) {
 	kinds := d.kindsOf(old, new)
 
 	// Compare the expressions, to find the direction of the change and whether they are equivalent.
-	dir, same := direction(0), true
+	dir := direction(0)
+	same := true
 	if !sameExpr(old, new) {
 		newForm.isAcyclic = func(arrow string) bool { return d.isAcyclic(m, arrow) }
 		oldForm := &formBuilder{forms: newForm.forms, typ: m.typ, arrows: d.oldArrows, relations: d.old.rels[m.typ], other: d.new.rels[m.typ]}

@@ -34,7 +34,8 @@ func printDefinition(d *Definition) string {
 	bare := &Definition{Name: d.Name}
 	for _, r := range d.Relations {
 		copied := *r
-		copied.Doc, copied.TypeAnnotation = nil, nil
+		copied.Doc = nil
+		copied.TypeAnnotation = nil
 		bare.Relations = append(bare.Relations, &copied)
 	}
 	p := &printer{}
@@ -148,7 +149,8 @@ func (d *differ) exprSentences(m member, old, new Expr, same bool) []string {
 	if out := x.describe(); len(out) > 0 {
 		return out
 	}
-	now, before := d.new.defs[m.typ].describeSubjects(new), d.old.defs[m.typ].describeSubjects(old)
+	now := d.new.defs[m.typ].describeSubjects(new)
+	before := d.old.defs[m.typ].describeSubjects(old)
 	return []string{fmt.Sprintf("allows a subject that %s; before, it allowed one that %s", now, before)}
 }
 

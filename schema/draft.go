@@ -106,7 +106,9 @@ func (p *parser) resume(start Pos, isNext func() bool) {
 		return
 	}
 	p.draft.errors++
-	p.err, p.depth, p.tok = nil, 0, p.draft.current
+	p.err = nil
+	p.depth = 0
+	p.tok = p.draft.current
 	for p.tok.kind != tokenEOF && (p.tok.pos == start || !isNext()) {
 		p.advance()
 	}

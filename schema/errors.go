@@ -93,7 +93,8 @@ func DidYouMean(word string, candidates []string) string {
 		return ""
 	}
 	// Allow one edit for every three bytes in the word, and at least one edit.
-	best, bestDistance := "", 1+max(1, len(word)/3)
+	best := ""
+	bestDistance := 1 + max(1, len(word)/3)
 	for _, c := range candidates {
 		if len(c) > maxLen || abs(len(c)-len(word)) > bestDistance {
 			continue
@@ -119,7 +120,9 @@ func DidYouMean(word string, candidates []string) string {
 // or swaps two adjacent bytes.
 func editDistance(a, b string) int {
 	// Only the last three rows of the dynamic programming table are needed.
-	before, last, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+	before := make([]int, len(b)+1)
+	last := make([]int, len(b)+1)
+	row := make([]int, len(b)+1)
 	for j := range last {
 		last[j] = j
 	}

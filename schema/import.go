@@ -73,7 +73,8 @@ func rejectImports(s *Schema) *Error {
 
 // UsesImports reports whether source has "use import". It reads only up to the first declaration, and does not check the syntax.
 func UsesImports(source string) bool {
-	l, previous := newLexer(source), ""
+	l := newLexer(source)
+	previous := ""
 	for {
 		t, err := l.next()
 		if err != nil || t.kind == tokenEOF || t.text == "{" {

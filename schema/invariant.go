@@ -49,7 +49,8 @@ func isAlwaysEmpty(e Expr) bool {
 		return false
 	}
 	// Equal operands share a bit.
-	bits, byText := map[Expr]int{}, map[string]int{}
+	bits := map[Expr]int{}
+	byText := map[string]int{}
 	for _, o := range all {
 		text := PrintExpr(o)
 		if byText[text] == 0 {
@@ -233,7 +234,8 @@ func (p *invariantParser) checkArrow(d *Definition, a *Arrow) {
 // the relation a.Tupleset. It returns the types reached that declare the arrow's next name. If there are
 // none, it fails the parse.
 func (p *invariantParser) followArrow(from []*Definition, a *Arrow) (to []*Definition) {
-	hint, isSeen := "", map[string]bool{}
+	hint := ""
+	isSeen := map[string]bool{}
 	for _, d := range from {
 		tupleset := p.findRelation(d, a.Tupleset, a.Pos)
 		if tupleset.Rewrite != nil || slices.ContainsFunc(tupleset.Types, func(t TypeRestriction) bool { return t.Wildcard }) {

@@ -71,7 +71,8 @@ func (l *lexer) next() (token, *Error) {
 	if err := l.skipBlanks(&t); err != nil {
 		return t, err
 	}
-	t.pos, t.offset = l.pos(), l.offset
+	t.pos = l.pos()
+	t.offset = l.offset
 
 	n := 0
 	switch c := l.peek(0); {
@@ -181,7 +182,8 @@ func tidyComment(text string) string {
 	}
 
 	rest := lines[1:]
-	starred, first := true, true
+	starred := true
+	first := true
 	indent := ""
 	for _, line := range rest {
 		body := strings.TrimLeft(line, " \t")
@@ -191,7 +193,8 @@ func tidyComment(text string) string {
 		starred = starred && body[0] == '*'
 		blank := line[:len(line)-len(body)]
 		if first {
-			indent, first = blank, false
+			indent = blank
+			first = false
 		}
 		indent = commonPrefix(indent, blank)
 	}
@@ -223,7 +226,8 @@ func isWordByte(c byte) bool {
 // caveatBody reads a caveat's CEL source from after its "{" up to the matching "}",
 // ignoring braces in strings and comments.
 func (l *lexer) caveatBody(open Pos) (body string, pos Pos, err *Error) {
-	start, depth := l.offset, 0
+	start := l.offset
+	depth := 0
 	for i := start; i < len(l.src); {
 		switch c := l.src[i]; {
 		case c == '{':
@@ -273,7 +277,8 @@ func endOfLine(s string, i int) int {
 // -1 for an unterminated string. CEL strings have single or triple quotes and the
 // optional prefixes r (raw) and b (bytes).
 func celWordLen(s string) int {
-	n, raw := 0, false
+	n := 0
+	raw := false
 	for n < len(s) && isWordByte(s[n]) {
 		n++
 	}

@@ -180,7 +180,8 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 		Hint:    "it " + accepts,
 	}
 	if t.Caveat == "" && !t.ExpireTime.IsZero() {
-		err.Field, err.Value = "expiration", t.ExpireTime.String()
+		err.Field = "expiration"
+		err.Value = t.ExpireTime.String()
 	}
 	return err
 }
@@ -193,7 +194,9 @@ func traitsNotAllowed(types []TypeRestriction, t tuple.Tuple) string {
 			return (r.Caveat != "") == caveat && r.Expiration == expiration
 		})
 	}
-	withCaveat, withExpiry, withBoth := accepts(true, false), accepts(false, true), accepts(true, true)
+	withCaveat := accepts(true, false)
+	withExpiry := accepts(false, true)
+	withBoth := accepts(true, true)
 	named := func(r TypeRestriction) bool { return r.Caveat == t.Caveat }
 	switch {
 	case t.Caveat != "" && !slices.ContainsFunc(types, named):

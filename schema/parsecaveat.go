@@ -70,7 +70,8 @@ func (p *parser) caveatBody(c *Caveat) {
 		p.fail(ErrorAt(c.Pos, c.Name, "the caveat has no expression"))
 		return
 	}
-	c.Body, c.BodyPos = body, pos
+	c.Body = body
+	c.BodyPos = pos
 	p.advance()
 	p.expect("}")
 }

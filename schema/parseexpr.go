@@ -159,7 +159,8 @@ func (p *parser) arrow(name string, pos Pos) Expr {
 		return &Ref{Name: name, Pos: pos}
 	}
 	a := p.arrowStep()
-	a.Tupleset, a.Pos = name, pos
+	a.Tupleset = name
+	a.Pos = pos
 	for p.isArrow() {
 		operator := p.tok
 		next := p.arrowStep()

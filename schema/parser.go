@@ -67,7 +67,8 @@ func checkSource(source string, maxBytes int) *Error {
 	if utf8.ValidString(source) {
 		return nil
 	}
-	l, bad := newLexer(source), 0
+	l := newLexer(source)
+	bad := 0
 	for bad < len(source) {
 		r, n := utf8.DecodeRuneInString(source[bad:])
 		if r == utf8.RuneError && n == 1 {
@@ -221,7 +222,8 @@ func (p *parser) takeDoc() []string {
 // file parses all directives and declarations.
 func (p *parser) file() {
 	for p.tok.kind != tokenEOF {
-		start, declared := p.tok.pos, len(p.schema.Order)
+		start := p.tok.pos
+		declared := len(p.schema.Order)
 		switch {
 		case p.accept(";"):
 			// Skip an empty statement.
@@ -245,9 +247,11 @@ func (p *parser) file() {
 }
 
 func (p *parser) unknownDeclaration() {
-	words, want := []string{"definition", "caveat", "use"}, `"definition", "caveat" or "use"`
+	words := []string{"definition", "caveat", "use"}
+	want := `"definition", "caveat" or "use"`
 	if p.flags["partial"] {
-		words, want = append(words, "partial"), `"definition", "partial", "caveat" or "use"`
+		words = append(words, "partial")
+		want = `"definition", "partial", "caveat" or "use"`
 	}
 	hint := DidYouMean(p.tok.text, words)
 	p.unexpected("%s", want)
@@ -259,7 +263,8 @@ func (p *parser) use() {
 	keyword := p.tok
 	p.advance()
 	p.directives = append(p.directives, keyword, p.tok)
-	flag, pos := p.tok.text, p.tok.pos
+	flag := p.tok.text
+	pos := p.tok.pos
 	if p.tok.kind != tokenWord {
 		p.unexpected(`a flag, for example "use expiration"`)
 		return

@@ -188,7 +188,8 @@ func (v *validator) declare() {
 	}
 	taken := map[key]Pos{}
 	for _, d := range declarations(v.schema) {
-		pos, k := Pos{}, key{name: d.declName()}
+		pos := Pos{}
+		k := key{name: d.declName()}
 		switch d := d.(type) {
 		case *Partial:
 			continue // partials have their own namespace
@@ -199,7 +200,8 @@ func (v *validator) declare() {
 				v.defs[d.Name] = v.declareRelations(d)
 			}
 		case *Caveat:
-			pos, k.isCaveat = d.Pos, d.OpenFGA
+			pos = d.Pos
+			k.isCaveat = d.OpenFGA
 			v.checkName(d.Name, pos, "caveat")
 			if d.Name == "expiration" && v.flags["expiration"] {
 				v.report(ErrorAt(pos, d.Name, `a keyword under "use expiration"`), nil)
@@ -252,7 +254,8 @@ func (v *validator) checkRelationName(r *Relation) {
 // names, and names with dots. Names with dots may contain capitals, as in iam.serviceAccounts.list.
 func (v *validator) checkName(name string, pos Pos, kind string) {
 	v.pacer.Step(1)
-	maxLen, checked := tuple.MaxNameLen, name
+	maxLen := tuple.MaxNameLen
+	checked := name
 	if kind == "caveat" {
 		checked = strings.ToLower(name)
 	}

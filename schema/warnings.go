@@ -275,7 +275,8 @@ func (v *validator) unreachableArrow(rel *relationInfo, a *Arrow, tupleset *rela
 	left := a.Tupleset
 	if rel.IsHelper() {
 		// The chain may pass through several types that have this relation.
-		left, hint = rel.owner.def.Name+"#"+left, " there"+hint
+		left = rel.owner.def.Name + "#" + left
+		hint = " there" + hint
 	}
 	v.warn(rel, warnArrowUnreachable, a.TargetPos, "%q is not a relation or permission of any type of %s, so the arrow has no effect%s", a.next(), left, hint)
 }

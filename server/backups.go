@@ -228,9 +228,11 @@ func (b *backups) makeBackup(ctx context.Context, old []byte, s backup.State) {
 	}
 
 	s.Ended = b.node.Clock().Now().UTC()
-	s.Outcome, s.Error = backup.Succeeded, ""
+	s.Outcome = backup.Succeeded
+	s.Error = ""
 	if err != nil {
-		s.Outcome, s.Error = backup.Failed, err.Error()
+		s.Outcome = backup.Failed
+		s.Error = err.Error()
 		b.log.Error("the scheduled backup failed", "err", err)
 	} else {
 		b.log.Info("made a scheduled backup", "archive", s.Archive, "bytes", s.Size, "took", time.Since(start).Round(time.Millisecond))

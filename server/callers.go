@@ -57,7 +57,8 @@ func (c *callers) useClock(nodeClock *clock.Clock) {
 	if c == nil {
 		return
 	}
-	c.clock, c.now = nodeClock, nodeClock.Now
+	c.clock = nodeClock
+	c.now = nodeClock.Now
 	if c.tokens != nil {
 		c.tokens.now = c.now
 	}
@@ -81,7 +82,8 @@ func (c *callers) reload(isPeriodic bool, record func(change string)) {
 	if c == nil {
 		return
 	}
-	before, hadFailed := c.table.current(), c.table.failed.Load()
+	before := c.table.current()
+	hadFailed := c.table.failed.Load()
 	c.table.check(isPeriodic)
 	if c.table.failed.Load() && !hadFailed {
 		// The error itself is not recorded, because it may quote a key.
@@ -215,7 +217,8 @@ func (c *callers) findByIDToken(ctx context.Context, table *callerTable, token s
 	var unverified error
 	for _, l := range table.claims {
 		if value, err := claims.Lookup(l.name); hasClaim(l.name, value, l.value) {
-			line, unverified = l, err
+			line = l
+			unverified = err
 			break
 		}
 	}

@@ -100,16 +100,19 @@ func (s *certificateSet) expiries() (own, ca time.Time) {
 func (s *certificateSet) findAlarms(endpoint string, now time.Time) map[commitlog.Cause][]string {
 	found := map[commitlog.Cause][]string{}
 	for i, c := range slices.Concat(s.chain, s.cas) {
-		what, notice := fmt.Sprintf("the CA %q", c.Subject.CommonName), caExpiryNotice
+		what := fmt.Sprintf("the CA %q", c.Subject.CommonName)
+		notice := caExpiryNotice
 		if i == 0 && len(s.chain) > 0 {
-			what, notice = "the certificate", expiryNotice
+			what = "the certificate"
+			notice = expiryNotice
 		}
 		add := func(cause commitlog.Cause, verb string, at time.Time) {
 			found[cause] = append(found[cause], fmt.Sprintf("%s of the %s %s %s UTC", what, endpoint, verb, at.UTC().Format(time.DateTime)))
 		}
 		isOwn := i < len(s.chain)
 		isRequired := isOwn || slices.Contains(s.required, c)
-		left, lifetime := c.NotAfter.Sub(now), c.NotAfter.Sub(c.NotBefore)
+		left := c.NotAfter.Sub(now)
+		lifetime := c.NotAfter.Sub(c.NotBefore)
 		switch {
 		case isRequired && left < 0:
 			add(commitlog.AlarmCertificateExpiryImminent, "expired on", c.NotAfter)

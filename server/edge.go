@@ -124,7 +124,8 @@ func (c *EdgeConfig) permissionsByTenant() (map[string]authz.PermissionSet, erro
 			if !slices.Contains(c.Tenants, tenant) {
 				return nil, fmt.Errorf("--follow-permissions %s: %q is not in --follow-tenants; expected TYPE#PERMISSION or TENANT:TYPE#PERMISSION", text, tenant)
 			}
-			tenants, text = []string{tenant}, permission
+			tenants = []string{tenant}
+			text = permission
 		}
 		for _, tenant := range tenants {
 			texts[tenant] = append(texts[tenant], text)
@@ -174,7 +175,8 @@ func (c *EdgeConfig) loadKey() (func(context.Context) (string, error), error) {
 	if c.KeyFile == "" && c.Key == "" {
 		return nil, nil
 	}
-	source, text := "$PEMBA_FOLLOW_KEY", []byte(c.Key)
+	source := "$PEMBA_FOLLOW_KEY"
+	text := []byte(c.Key)
 	if c.KeyFile != "" {
 		var err error
 		source = "--follow-key-file"
@@ -270,7 +272,8 @@ func (b edgeBackend) problems() (list []commitlog.Problem) {
 			if t.Err != nil {
 				p.Detail += fmt.Sprintf(" The last error was: %v.", t.Err)
 			}
-			p.Tenant, p.BlocksRestarts = t.Name, false
+			p.Tenant = t.Name
+			p.BlocksRestarts = false
 			list = append(list, p)
 		}
 		switch {

@@ -290,11 +290,13 @@ func (w metricWriter) edge(tenants []edge.TenantStatus, maxStaleness time.Durati
 // problems sends the value 1 for each current problem, and 0 for every other possible cause. The zeros let an
 // alert rule distinguish a healthy cluster from a missing metric.
 func (w metricWriter) problems(list []commitlog.Problem) {
-	values, isActive := map[commitlog.Problem]float64{}, map[commitlog.Cause]bool{}
+	values := map[commitlog.Problem]float64{}
+	isActive := map[commitlog.Cause]bool{}
 	for _, p := range list {
 		// Problems that differ only in their text share a series.
 		p.Detail = ""
-		values[p], isActive[p.Cause] = 1, true
+		values[p] = 1
+		isActive[p.Cause] = true
 	}
 	for _, kind := range commitlog.Kinds() {
 		if !isActive[kind.Cause] {

@@ -30,7 +30,8 @@ type problemFinder struct {
 
 // problems implements native.Config.Problems.
 func (j *problemFinder) problems(ctx context.Context, nodes []commitlog.NodeStatus) []commitlog.Problem {
-	own, isServing := j.node.Health().NodeStatus(), j.service.Serving()
+	own := j.node.Health().NodeStatus()
+	isServing := j.service.Serving()
 	var others []commitlog.Problem
 	for _, n := range nodes {
 		if n.ID == own.ID {
@@ -87,7 +88,8 @@ func (j *problemFinder) whyNotReady() string {
 // keysGracePeriod, while a new keys file may still be rolling out.
 func keyProblems(nodes []commitlog.NodeStatus) []commitlog.Problem {
 	var groups []string
-	positions, settled := map[string]int{}, map[string]bool{}
+	positions := map[string]int{}
+	settled := map[string]bool{}
 	for _, n := range nodes {
 		switch i, isKnown := positions[n.Keys.Digest]; {
 		case n.Keys.Digest == "":
@@ -124,9 +126,11 @@ func (j *problemFinder) backupProblems() (list []commitlog.Problem) {
 		list = append(list, commitlog.NewProblem(commitlog.ProblemBackupFailed, "",
 			"The last scheduled backup has failed. See the log of the node that ran it."))
 	}
-	since, format := state.Time, "The newest backup is %v old."
+	since := state.Time
+	format := "The newest backup is %v old."
 	if state.Archive == "" {
-		since, format = state.FirstAttempt, "No scheduled backup has succeeded since the first attempt, %v ago."
+		since = state.FirstAttempt
+		format = "No scheduled backup has succeeded since the first attempt, %v ago."
 	}
 	if age := j.node.Clock().Now().Sub(since); !since.IsZero() && age > 2*j.backup.Interval {
 		list = append(list, commitlog.NewProblem(commitlog.ProblemBackupOverdue, "", format, age.Round(time.Minute)))

@@ -132,7 +132,8 @@ func (a *ancestry[K]) parentsOf(n *ancestor[K]) []*ancestor[K] {
 	if !n.isLoaded {
 		a.lookups++
 		a.buffer = a.appendParents(a.buffer[:0], n.object)
-		n.parents, n.isLoaded = n.inline[:0], true
+		n.parents = n.inline[:0]
+		n.isLoaded = true
 		for _, parent := range a.buffer {
 			n.parents = append(n.parents, a.ancestorOf(parent))
 		}
@@ -493,7 +494,8 @@ func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
 			continue
 		}
 
-		key, subject := objectRelation{h.idOf(u.Tuple.Object), uint32(relation)}, h.idOf(u.Tuple.Subject.Object())
+		key := objectRelation{h.idOf(u.Tuple.Object), uint32(relation)}
+		subject := h.idOf(u.Tuple.Subject.Object())
 		isStored := h.stored(typ, key) == subject
 		_, isChanged := h.changed[key]
 		switch {

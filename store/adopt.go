@@ -20,7 +20,8 @@ func (s *Store) Adopt(from *Store) (isRewound bool) {
 	// its horizon rises.
 	from.reclaiming = nil
 
-	old, next := s.state.Load(), *from.state.Load()
+	old := s.state.Load()
+	next := *from.state.Load()
 	next.rewinds = old.rewinds
 	isRewound = old.incarnation != 0 && !from.Contains(old.clusterDigest, old.incarnation, old.revision)
 	if isRewound {

@@ -207,7 +207,8 @@ func (g *generation) changesBetween(after, until uint64, maxCount int, isShared 
 
 		c := revChanges{rev: rev, first: 1}
 		if l.revAt(i) == rev {
-			c.first, c.last = l.creations.at(i).first, g.versions.len()
+			c.first = l.creations.at(i).first
+			c.last = g.versions.len()
 			i++
 			if i < l.creations.n {
 				c.last = l.creations.at(i).first - 1

@@ -83,5 +83,6 @@ func (a *applier) report(i int, c *Command, out Outcome) {
 
 	clear(e.deleted)
 	clear(e.written)
-	e.deleted, e.written = e.deleted[:0], e.written[:0]
+	e.deleted = e.deleted[:0]
+	e.written = e.written[:0]
 }

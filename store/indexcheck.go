@@ -76,7 +76,8 @@ func hasValidLength[T string | []byte](s T) bool { return uint(len(s)) <= MaxCom
 func (y *Symbols) verify(pacer *pace.Pacer) error {
 	// Work on copies of the maps, so that the lock is not held while the pacer sleeps.
 	y.mu.RLock()
-	names, shapes := maps.Clone(y.names), maps.Clone(y.shapes)
+	names := maps.Clone(y.names)
+	shapes := maps.Clone(y.shapes)
 	y.mu.RUnlock()
 
 	for name, id := range names {
@@ -354,7 +355,8 @@ func (x *indexCheck) checkChanges() error {
 // checkDeletions checks that the deletions in the change log match the tuple versions. The want argument is
 // the expected number of deletions above the horizon.
 func (x *indexCheck) checkDeletions(want int) error {
-	g, st := x.gen, x.capture.state
+	g := x.gen
+	st := x.capture.state
 	got := 0
 	for after, more := st.horizon, true; more; {
 		x.pacer.Step(stepsPerElement)

@@ -166,7 +166,8 @@ func (l *loader) loadOwners(r *reader) error {
 	}
 	g := l.cur.g
 	for len(r.data) > 0 && r.err == nil {
-		first, owner := r.uvarint(), l.readOwner(r)
+		first := r.uvarint()
+		owner := l.readOwner(r)
 		previous := uint64(0)
 		if n := g.owners.marks.len(); n > 0 {
 			previous = uint64(g.owners.marks.at(n).first)

@@ -87,7 +87,8 @@ func (p *page) addTupleSet(at int, key tupleSetKey, value uint64) (missing int) 
 // with a larger copy. The result is 0 on success, or the number of words needed if the page is too full.
 func (p *page) addToBlock(r []uint64, key tupleSetKey, value uint64) (missing int) {
 	old := int(uint32(r[wordSecond]))
-	sets, capacity := p.body[old]>>32, int(uint32(p.body[old]))
+	sets := p.body[old] >> 32
+	capacity := int(uint32(p.body[old]))
 	if int(sets) < capacity {
 		p.putInBlock(old, key, value)
 		return 0
@@ -130,7 +131,8 @@ func blockWords(capacity int) int {
 // putInBlock adds a tuple set to a block that is not full. It stores the block's new length last, which
 // publishes the tuple set to readers.
 func (p *page) putInBlock(block int, key tupleSetKey, value uint64) {
-	sets, capacity := int(p.body[block]>>32), int(uint32(p.body[block]))
+	sets := int(p.body[block] >> 32)
+	capacity := int(uint32(p.body[block]))
 	store(&p.body[block+int(valuesAt(uint64(capacity)))+sets], value)
 	keys := &p.body[block+blockHead+sets>>1]
 	store(keys, *keys|uint64(key)<<(32*(sets&1)))
@@ -202,7 +204,9 @@ func (p *page) grown(headers, moreWords int) *page {
 	to := newPage(headers, len(p.body)-1+moreWords)
 	copy(to.headers, p.headers)
 	copy(to.body, p.body[:p.used])
-	to.used, to.garbage, to.written = p.used, p.garbage, p.written
+	to.used = p.used
+	to.garbage = p.garbage
+	to.written = p.written
 	return to
 }
 
@@ -263,7 +267,8 @@ func (p *page) packedCapacity(word uint64, pack packing) int {
 // copyObject copies one object's header, block and lists from another page into p. The header starts at
 // headers[at] in both pages. p must have enough free space, and must not be visible to readers yet.
 func (p *page) copyObject(from *page, at int, pack packing) {
-	r, old := p.headers[at:at+headerWords], from.headers[at:at+headerWords]
+	r := p.headers[at : at+headerWords]
+	old := from.headers[at : at+headerWords]
 	r[wordName], r[wordKeys] = old[wordName], old[wordKeys]
 	if old[wordSecond]>>tagShift != isBlock>>tagShift {
 		r[wordFirst] = p.copyList(from, old[wordFirst], pack)

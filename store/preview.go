@@ -52,7 +52,8 @@ func (s *Store) Preview(c *Command) Preview {
 
 	g := ts.gen.Load()
 	// Checking a command modifies these two values. They are replicated state, so restore them afterward.
-	credit, floor := g.scanCredit, ts.requests.floor
+	credit := g.scanCredit
+	floor := ts.requests.floor
 	defer func() { g.scanCredit, ts.requests.floor = credit, floor }()
 	g.scanCredit = 0
 

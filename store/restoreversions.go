@@ -259,7 +259,9 @@ func (t *tenantLoader) addVersion(v versionData, sh *Shape, d *decodedVersion) e
 	}
 
 	ref, ver := g.versions.next()
-	ver.object, ver.subject, ver.shape = v.object, v.subject, v.shape
+	ver.object = v.object
+	ver.subject = v.subject
+	ver.shape = v.shape
 	metaRef := g.addMeta(v, older)
 	if metaRef != 0 {
 		g.metas.at(metaRef).deleted.Store(d.deleted)

@@ -53,9 +53,14 @@ const keysPerStep = 64
 
 // Open positions r before the first tuple set of object in v.
 func (r *TupleSets) Open(v *View, object ObjectID) {
-	r.g, r.rev, r.limit = v.g, v.rev, v.limit
+	r.g = v.g
+	r.rev = v.rev
+	r.limit = v.limit
 	r.object = object
-	r.todo, r.n, r.lookups, r.mask = 0, 0, 0, 0
+	r.todo = 0
+	r.n = 0
+	r.lookups = 0
+	r.mask = 0
 	// The first call to selectTupleSets advances r.from to 0.
 	r.from = -keysPerStep
 	if object == 0 {
@@ -118,7 +123,8 @@ func (r *TupleSets) Next(masks *KindMasks, targets *Targets, seek, follow ShapeM
 		if value>>tagShift == isBlock>>tagShift {
 			value = r.p.blockValue(uint64(uint32(value)), keyOf(shape, forward))
 		}
-		r.shape, r.value = shape, value
+		r.shape = shape
+		r.value = value
 		r.hit = 0
 
 		if kind := targets.kindOf(shape); (targets.masks[kind] & seek).Has(shape) {
@@ -234,7 +240,8 @@ func (r *TupleSets) seek(subjects *objectSet) {
 	r.lookups += len(subjects.list) - 1
 	for _, n := range subjects.list {
 		if r.g.pair(r.object, r.shape, n) != 0 {
-			r.hit, r.plain = n, false
+			r.hit = n
+			r.plain = false
 			return
 		}
 	}

@@ -197,7 +197,8 @@ func (v View) inRelations(selects func(typ, relation string) bool, after uint32,
 // may have expired. An error from pause stops the search and is returned.
 func (v View) rival(t tuple.Tuple, pause func() error) (rival tuple.Tuple, isFound bool, err error) {
 	err = v.Scan(relationFilter(t), nil, pause, func(stored tuple.Tuple) bool {
-		rival, isFound = stored, stored.Subject != t.Subject
+		rival = stored
+		isFound = stored.Subject != t.Subject
 		return !isFound
 	})
 	return rival, isFound, err

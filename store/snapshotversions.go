@@ -111,7 +111,9 @@ func (e *versionEncoder) reset() {
 	e.first = e.known
 	e.objects = e.objects[:0]
 	e.versions = e.versions[:0]
-	e.names, e.shapes, e.caveats = index[Sym]{}, index[ShapeID]{}, index[CaveatRef]{}
+	e.names = index[Sym]{}
+	e.shapes = index[ShapeID]{}
+	e.caveats = index[CaveatRef]{}
 }
 
 // number returns obj's number in the snapshot. If obj has no number yet, it gets the next one and is
@@ -204,7 +206,8 @@ func (e *versionEncoder) encode() []byte {
 		out = e.versions[i].append(out, e.known)
 	}
 
-	e.objectNames, e.encoded = objects, out
+	e.objectNames = objects
+	e.encoded = out
 	return out
 }
 

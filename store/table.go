@@ -118,7 +118,8 @@ func (t *table) build(values []uint64, isEqual func(a, b uint32) bool) (duplicat
 
 // replace changes the entry for hash h from one reference to another. The old reference must be in the table.
 func (t *table) replace(h uint64, old, ref uint32) {
-	slots, tag := *t.slots.Load(), uint32(h>>32)
+	slots := *t.slots.Load()
+	tag := uint32(h >> 32)
 	i := homeSlot(tag, len(slots))
 	for uint32(slots[i].Load()) != old {
 		i++

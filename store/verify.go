@@ -69,7 +69,8 @@ func (v *verifier) versions() error {
 	for ref := v.g.versions.len(); ref > 0; ref-- {
 		ver := v.g.versions.at(ref)
 		meta := v.g.meta(ver)
-		created, deleted := v.g.log.createdAt(ref), meta.deleted.Load()
+		created := v.g.log.createdAt(ref)
+		deleted := meta.deleted.Load()
 		if (deleted != 0 && deleted < created) || max(created, deleted) > v.st.revision {
 			return fmt.Errorf("tuple version %d lives from %d to %d", ref, created, deleted)
 		}

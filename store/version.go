@@ -285,7 +285,9 @@ func (g *generation) endVersion(ref uint32, rev uint64) {
 func (g *generation) linkVersion(v versionData, older uint32) (ref uint32, counters [2]uint32) {
 	metaRef := g.addMeta(v, older)
 	ref, ver := g.versions.next()
-	ver.object, ver.subject, ver.shape = v.object, v.subject, v.shape
+	ver.object = v.object
+	ver.subject = v.subject
+	ver.shape = v.shape
 	ver.meta.Store(metaRef)
 	g.versions.publish()
 	g.indexPairs(ver, ref)
@@ -327,7 +329,9 @@ func (g *generation) addMeta(v versionData, older uint32) uint32 {
 		g.expiries.add(g.versions.len()+1, v.expires)
 	}
 	ref, meta := g.metas.next()
-	meta.expires, meta.caveat, meta.older = v.expires, v.caveat, older
+	meta.expires = v.expires
+	meta.caveat = v.caveat
+	meta.older = older
 	g.metas.publish()
 	return ref
 }

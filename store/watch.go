@@ -85,7 +85,9 @@ func (s *Store) changes(tenant string, incarnation uint64, after uint64, w watch
 	if floor := max(st.horizon, g.floor); after < floor {
 		return nil, 0, fmt.Errorf("%w: %d, the oldest is %d", ErrHorizon, after, floor)
 	}
-	w.g, w.limit, w.next = g, max(w.limit, 1), after
+	w.g = g
+	w.limit = max(w.limit, 1)
+	w.next = after
 	return w.run(process)
 }
 
@@ -178,7 +180,8 @@ func (w *watch) add(r Revision) {
 
 // netEffect computes the net effect of one revision.
 func (w *watch) netEffect(rc *revChanges) Revision {
-	w.removed, w.added = w.removed[:0], w.added[:0]
+	w.removed = w.removed[:0]
+	w.added = w.added[:0]
 	clear(w.replaced)
 
 	var schema bool

@@ -102,7 +102,9 @@ const traitHint = "after the subject, only a caveat, [name] or [name:{json}], an
 
 // parseTraits parses an optional "[caveat:{json}]" followed by an optional "[expiration:time]".
 func (t *Tuple) parseTraits(s string) error {
-	t.Caveat, t.Context, t.ExpireTime = "", "", Expiry{}
+	t.Caveat = ""
+	t.Context = ""
+	t.ExpireTime = Expiry{}
 	bad := &FieldError{"tuple", s, traitHint}
 
 	body := s
@@ -113,7 +115,8 @@ func (t *Tuple) parseTraits(s string) error {
 			if !expires.IsValid() {
 				return &FieldError{"expiration", s, "an expiry must be after 1970"}
 			}
-			t.ExpireTime, body = expires, s[:i]
+			t.ExpireTime = expires
+			body = s[:i]
 		}
 	}
 	if body == "" {

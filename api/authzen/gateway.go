@@ -37,7 +37,8 @@ func newGateway(conn grpc.ClientConnInterface) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		returnRequestID(w, r)
 		// Route a copy of the request, so that the original keeps its path.
-		routed, url := *r, *r.URL
+		routed := *r
+		url := *r.URL
 		url.Path = generatedPath(url.Path)
 		url.RawPath = ""
 		routed.URL = &url

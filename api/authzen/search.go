@@ -77,7 +77,8 @@ func limitOf(page *pb.PageRequest) uint32 { return min(cmp.Or(page.GetLimit(), m
 // readPage calls add for each allowed result of list until the page is full. It sets the next page token only
 // if more results follow. If a result cannot be evaluated, the whole search fails.
 func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, add func(id string)) (*pb.PageResponse, error) {
-	page, limit := &pb.PageResponse{}, limitOf(request)
+	page := &pb.PageResponse{}
+	limit := limitOf(request)
 	var nextCursor string
 	var failure error
 	err := list.Each(ctx, func(r authz.Listed) bool {

@@ -38,7 +38,8 @@ func Keys(find func(key string) (name string, ok bool)) Authenticator {
 // authorize authenticates the caller. It returns an error if the caller lacks a scope or exceeds its
 // rate limit.
 func (c *call) authorize() (err error) {
-	s, m := c.server, c.method
+	s := c.server
+	m := c.method
 	if m.Auth != AuthKey || s.Authenticator == nil {
 		c.caller = c.conn.certificate
 		return nil
@@ -77,7 +78,8 @@ func (c *call) reauthorize() error {
 
 // findShare decides who pays for the call. It returns the resource pool to use and the owner to charge.
 func (c *call) findShare() (*pool, work.Owner) {
-	s, m := c.server, c.method
+	s := c.server
+	m := c.method
 	switch {
 	case m.Auth == AuthKey:
 		return s.pools.clients, c.ownerOf(&c.caller)

@@ -62,7 +62,8 @@ func (b *Batch) Send(m proto.Message) error {
 
 // Flush sends the buffered messages.
 func (b *Batch) Flush() error {
-	c, data := b.call, b.pending
+	c := b.call
+	data := b.pending
 	if len(data) == 0 {
 		return nil
 	}

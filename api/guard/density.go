@@ -51,7 +51,8 @@ func valueBytes(data []byte, marks []mark) (n int) {
 // charge is that of a request with as many values. It fails if the caller's share is exhausted.
 func HoldObjects(ctx context.Context, n int) (release func(), err error) {
 	c := callOf(ctx)
-	budget, owner := c.pool.requestBytes(c.method), c.owner
+	budget := c.pool.requestBytes(c.method)
+	owner := c.owner
 	held := budget.weight(owner, n*bytesPerValue)
 	if err := budget.take(owner, held); err != nil {
 		return nil, err

@@ -152,7 +152,8 @@ func (f jsonErrorSite) child() (child jsonErrorSite, keys []string) {
 // cutValue splits off the first key or value in text, and returns it along with the remainder, which starts
 // at the next token. The input must be a suffix of a valid JSON object or list.
 func cutValue(text []byte) (value, rest []byte) {
-	depth, isInString := 0, false
+	depth := 0
+	isInString := false
 	for i := 0; ; i++ {
 		switch c := text[i]; {
 		case isInString && c == '\\':

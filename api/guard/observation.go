@@ -167,7 +167,8 @@ func (o *Observation) end(out outcome, isBridge bool) {
 // fieldsLocked returns the fields that the span and the slow-request log have in common. They must never include
 // object or subject IDs, caveat context, callers' names or error messages.
 func (o *Observation) fieldsLocked() []slog.Attr {
-	ctx, q := o.outcome.ctx, &o.costliest
+	ctx := o.outcome.ctx
+	q := &o.costliest
 	var fields []slog.Attr
 	addText := func(key, value string) {
 		if value != "" {

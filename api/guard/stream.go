@@ -79,7 +79,8 @@ var errShuttingDown = &authz.Error{Reason: apierr.NodeShuttingDown, Message: "th
 // the client's credentials change. It also aborts a long-lived or interruptible stream when shutdown begins.
 // The watchdog runs on a timer, so it needs no goroutine between checks.
 func (c *call) startWatchdog() (stop func()) {
-	server, method := c.server, c.method
+	server := c.server
+	method := c.method
 	interval := method.maxStall / 4
 	needsKey := method.Auth == AuthKey && server.Authenticator != nil
 	if needsKey {

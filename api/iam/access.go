@@ -81,7 +81,9 @@ func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 // checkCredential checks that r has exactly one credential, and that the credential is well formed. If the
 // credential is a request signature, checkCredential returns it in converted form.
 func checkCredential(r *pb.AuthenticateRequest) (*core.Signature, error) {
-	token, apiKey, signature := r.GetIamToken(), r.GetApiKey(), r.GetSignature()
+	token := r.GetIamToken()
+	apiKey := r.GetApiKey()
+	signature := r.GetSignature()
 	switch {
 	case apiKey != "" && (token != "" || signature != nil):
 		return nil, invalid("api_key", "another identity is set, too", "send only one of them")

@@ -106,7 +106,8 @@ func withConsistencyField(err error, c authz.Consistency) error {
 	var e *authz.Error
 	if errors.As(err, &e) && e.Code() == apierr.CodeOutOfRange && e.Field == "" {
 		renamed := *e
-		renamed.Field, renamed.Value = field, c.Token
+		renamed.Field = field
+		renamed.Value = c.Token
 		return &renamed
 	}
 	return withFieldRenamed(err, "consistency.token", field)

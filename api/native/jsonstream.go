@@ -51,7 +51,8 @@ func serveJSONStream(next http.Handler, w http.ResponseWriter, r *http.Request, 
 	}
 	if !prefersLines(r.Header) && !isEndless(r.URL.Path, request) {
 		s.document = newJSONDocument(response)
-		s.isPaged, s.isDeletion = slices.Contains(pagedMethods, r.URL.Path), slices.Contains(deletionMethods, r.URL.Path)
+		s.isPaged = slices.Contains(pagedMethods, r.URL.Path)
+		s.isDeletion = slices.Contains(deletionMethods, r.URL.Path)
 	}
 	r = r.WithContext(ctx)
 	r.Header.Set("Content-Type", "application/connect+json")
@@ -72,7 +73,8 @@ func prefersLines(h http.Header) (lines bool) {
 			weight = 1
 		}
 		if (media == jsonLines || media == "application/json") && weight > best {
-			lines, best = media == jsonLines, weight
+			lines = media == jsonLines
+			best = weight
 		}
 	}
 	return lines

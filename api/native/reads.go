@@ -93,7 +93,8 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 		return withConsistencyField(err, consistency)
 	}
 
-	schema, constraints := reading.Schema, protoConstraints(reading.Constraints)
+	schema := reading.Schema
+	constraints := protoConstraints(reading.Constraints)
 	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
 		reply := &pembav1.ExportResponse{Schema: schema, Constraints: constraints, Tuples: tuples, ConsistencyToken: reading.Token, Cursor: cursor}
 		schema, constraints = "", nil

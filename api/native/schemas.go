@@ -181,7 +181,8 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 		return nil, err
 	}
 	request := authz.DiffSchemaRequest{Source: r.GetSchema(), Consistency: consistency, AllowUnusedValues: r.GetAllowUnusedValues()}
-	request.Constraints, request.PrivatePermission = constraintsOf(r.GetConstraints()), r.GetPrivatePermission()
+	request.Constraints = constraintsOf(r.GetConstraints())
+	request.PrivatePermission = r.GetPrivatePermission()
 	request.ImpactTimeout, err = impactTimeOf(r)
 	if err != nil {
 		return nil, err

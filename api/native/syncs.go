@@ -71,7 +71,9 @@ func (s *syncServer) ListSyncs(ctx context.Context, r *pembav1.ListSyncsRequest)
 			out.MaxAge = durationpb.New(found.MaxAge)
 		}
 		if len(found.Shapes) > 0 {
-			out.Age, out.Lagging, out.Faults = durationpb.New(found.Health.Age), found.Health.IsLagging(), found.Health.Faults
+			out.Age = durationpb.New(found.Health.Age)
+			out.Lagging = found.Health.IsLagging()
+			out.Faults = found.Health.Faults
 		}
 		reply.Syncs = append(reply.Syncs, out)
 	}

@@ -67,7 +67,8 @@ func sendChanges(stream grpc.ServerStreamingServer[pembav1.WatchResponse], r aut
 		r.Tuples = r.Tuples[len(part):]
 		reply := &pembav1.WatchResponse{SchemaChanged: r.Schema && first, Changes: protoChanges(stream.Context(), part)}
 		if len(r.Tuples) == 0 {
-			reply.ConsistencyToken, reply.MetadataJson = r.Token, r.Metadata
+			reply.ConsistencyToken = r.Token
+			reply.MetadataJson = r.Metadata
 		}
 		if err := stream.Send(reply); err != nil {
 			return err

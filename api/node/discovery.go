@@ -79,7 +79,8 @@ func (d *Discovery) Discover(ctx context.Context, addr string) ([]cluster.NodeIn
 // discoverAll queries every IP address of a host name. It succeeds if all the IPv4 addresses respond or all
 // the IPv6 addresses respond, because the nodes may listen on only one address family.
 func discoverAll(ctx context.Context, ips []string, port, name string, creds credentials.TransportCredentials) ([]cluster.NodeInfo, error) {
-	infos, errs := make([]cluster.NodeInfo, len(ips)), make([]error, len(ips))
+	infos := make([]cluster.NodeInfo, len(ips))
+	errs := make([]error, len(ips))
 	var wg sync.WaitGroup
 	for i, ip := range ips {
 		wg.Go(func() { infos[i], errs[i] = discoverAt(ctx, net.JoinHostPort(ip, port), name, creds) })

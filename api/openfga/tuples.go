@@ -34,7 +34,8 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 
 func (s *server) writeOf(ctx context.Context, r *fga.WriteRequest) (request authz.OpenFGAWriteRequest, err *authz.Error) {
 	request.Model = r.GetAuthorizationModelId()
-	writes, deletes := r.GetWrites().GetTupleKeys(), r.GetDeletes().GetTupleKeys()
+	writes := r.GetWrites().GetTupleKeys()
+	deletes := r.GetDeletes().GetTupleKeys()
 	switch n := len(writes) + len(deletes); {
 	case r.GetWrites() != nil && len(writes) == 0:
 		return request, Missing("writes.tuple_keys")

@@ -122,7 +122,8 @@ func (x *expander) operation(op v1.AlgebraicSubjectSet_Operation, t, owner *auth
 // becomes too deep or too large. The node must not have children yet, or their size would be counted twice.
 func (x *expander) add(owner *authz.Tree, level int, node *v1.PermissionRelationshipTree) *v1.PermissionRelationshipTree {
 	const nesting = 8 // bytes for the tags and lengths that embed the node in its parent
-	node.ExpandedObject, node.ExpandedRelation = protoObject(owner.Object), owner.Relation
+	node.ExpandedObject = protoObject(owner.Object)
+	node.ExpandedRelation = owner.Relation
 	x.bytesLeft -= proto.Size(node) + nesting
 	switch {
 	case level > maxLevels:

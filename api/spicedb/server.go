@@ -36,7 +36,8 @@ type Config struct {
 // Register adds authzed.api.v1 and its HTTP routes to a server.
 func Register(server *guard.Server, c Config) {
 	b := base{service: c.Service, version: versionOf(c.Version), log: server.Log, contextLimit: cmp.Or(c.ContextLimit, DefaultContextLimit)}
-	permissions, schemas := &permissionServer{base: b}, &schemaServer{base: b}
+	permissions := &permissionServer{base: b}
+	schemas := &schemaServer{base: b}
 	services := []guard.Service{
 		{Desc: &v1.PermissionsService_ServiceDesc, Impl: permissions, Rules: permissionRules},
 		{Desc: &v1.SchemaService_ServiceDesc, Impl: schemas, Rules: schemaRules},

@@ -137,7 +137,8 @@ func caveatInfo(s *authz.Step, maxBytes int) *v1.CaveatEvalInfo {
 		}
 	}
 	if proto.Size(info) > maxBytes {
-		info.Expression, info.Context = "", nil
+		info.Expression = ""
+		info.Context = nil
 	}
 	return info
 }

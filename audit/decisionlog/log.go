@@ -208,7 +208,8 @@ func (l *Log) run() {
 // number of lines that were lost to an error.
 func (l *Log) flush() (size int, lost uint64) {
 	l.mu.Lock()
-	lines, written := l.buffer, l.held
+	lines := l.buffer
+	written := l.held
 	l.held = map[work.Owner]int64{}
 	l.mu.Unlock()
 

@@ -51,7 +51,8 @@ func ParseSample(text string) (*Sample, error) {
 		case isSet[o]:
 			return nil, fmt.Errorf("%s has two shares", name)
 		}
-		s[o], isSet[o] = share, true
+		s[o] = share
+		isSet[o] = true
 	}
 	return &s, nil
 }

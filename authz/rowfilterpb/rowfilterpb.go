@@ -42,7 +42,8 @@ func Response(f *authz.RowFilter) *pb.GetRowFilterResponse {
 }
 
 func node(p predicate.Predicate) *pb.RowFilter {
-	values, operands := &pb.ColumnValues{Column: p.Column, Ids: p.IDs}, &pb.RowFilterOperands{}
+	values := &pb.ColumnValues{Column: p.Column, Ids: p.IDs}
+	operands := &pb.RowFilterOperands{}
 	for _, operand := range p.Operands {
 		operands.Operands = append(operands.Operands, node(operand))
 	}

@@ -35,9 +35,15 @@ func (c Bars) SVG() string {
 		gap = 10.0 // the space between groups
 	)
 	// left and right are the margins, and legend is where the legend begins.
-	width, left, right, legend := width, 150.0, 70.0, 150.0
+	width := width
+	left := 150.0
+	right := 70.0
+	legend := 150.0
 	if c.IsNarrow {
-		width, left, right, legend = 400, 116, 54, 12
+		width = 400
+		left = 116
+		right = 54
+		legend = 12
 	}
 
 	origin := 1.0

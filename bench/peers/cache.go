@@ -154,7 +154,9 @@ func (m *cacheComparison) measure(ctx context.Context, s *results.Section, load 
 		}
 	}
 
-	name, checks, ratio := m.company.name, float64(n*len(on.Rounds)), on.ratio(&off.figures)
+	name := m.company.name
+	checks := float64(n * len(on.Rounds))
+	ratio := on.ratio(&off.figures)
 	s.Text += fmt.Sprintf("| %s | %s | %d | %s | %s | %.2f | %.0f | %.0f |\n", name, load.op, len(on.Rounds),
 		numfmt.Thousands(checks/off.seconds), numfmt.Thousands(checks/on.seconds), ratio, off.work/checks, on.work/checks)
 	s.Figures = append(s.Figures, results.Figure{Name: fmt.Sprint(name, "-", load.op), Value: formatShare(ratio), Meaning: "throughput relative to no cache"})

@@ -68,7 +68,9 @@ func (c etcdClient) Write(touch, remove []tuple.Tuple) func(context.Context) err
 // startEtcd starts an etcd cluster with n members, and returns a system that is connected to its leader. The
 // members run until c.end is called.
 func (c *comparison) startEtcd(ctx context.Context, n int) (_ *system, version string, err error) {
-	clientAddrs, peerAddrs, members := make([]string, n), make([]string, n), make([]string, n)
+	clientAddrs := make([]string, n)
+	peerAddrs := make([]string, n)
+	members := make([]string, n)
 	for i := range n {
 		var clientErr, peerErr error
 		clientAddrs[i], clientErr = bench.FreeAddress()

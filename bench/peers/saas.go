@@ -193,7 +193,8 @@ func (c *saasCompany) addDirectory() {
 	}
 	for p := range c.teams {
 		for i := range 5 {
-			group, branch := groupsPerTree*c.random.IntN(trees), 1+c.random.IntN(fanout)
+			group := groupsPerTree * c.random.IntN(trees)
+			branch := 1 + c.random.IntN(fanout)
 			if i >= 2 {
 				group += branch
 			}
@@ -272,7 +273,9 @@ type saasWrite struct{ touch, remove []tuple.Tuple }
 // write draws a write, as saasTraffic describes.
 func (c *saasCompany) write() saasWrite {
 	u, p, d := c.visit()
-	id, folder, team := c.random.Uint64(), d%foldersPerProject, c.random.IntN(c.teams)
+	id := c.random.Uint64()
+	folder := d % foldersPerProject
+	team := c.random.IntN(c.teams)
 
 	switch percent := c.random.IntN(100); {
 	case percent < 55:

@@ -42,7 +42,8 @@ func (p *Plan) findMoves(ctx context.Context, single []updateKind) error {
 	if len(mayMove) == 0 {
 		return nil
 	}
-	deletions, isWritten := map[tuple.Key][]Update{}, map[tuple.Key]bool{}
+	deletions := map[tuple.Key][]Update{}
+	isWritten := map[tuple.Key]bool{}
 	for u, err := range p.reread(ctx).filter(func(u Update) bool { return mayMove[kindOf(u).String()] }) {
 		switch r := tupleSetKey(u.Tuple); {
 		case err != nil:

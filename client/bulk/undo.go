@@ -237,7 +237,8 @@ func (u *Undo) markMoved(ctx context.Context) error {
 		return err
 	}
 
-	toRestore, toDelete := map[tuple.Key]*Change{}, map[tuple.Key]bool{}
+	toRestore := map[tuple.Key]*Change{}
+	toDelete := map[tuple.Key]bool{}
 	objects := map[tuple.Filter][]string{}
 	for _, c := range u.changes {
 		switch {

@@ -201,7 +201,9 @@ func (c *Call) sleep(ctx context.Context, d time.Duration) bool {
 	case <-c.pool.closed.Done():
 		return false
 	}
-	c.tried, c.leaderless, c.edge.isOver = 0, 0, false
+	c.tried = 0
+	c.leaderless = 0
+	c.edge.isOver = false
 	c.backoff = min(2*c.backoff, maxBackoff)
 	if c.policy.Endless {
 		c.restartTimeout()

@@ -68,7 +68,8 @@ func (s *Server) IsEdge() bool { return s.Index == MaxServers }
 // A separate probe is needed because a query can also time out on a healthy edge, if it is expensive or waits
 // for the cluster.
 func (e *Edge) probe(ctx context.Context, remaining time.Duration) {
-	start, limit := time.Now(), min(edgeProbeTimeout, remaining/4)
+	start := time.Now()
+	limit := min(edgeProbeTimeout, remaining/4)
 	if limit <= 0 || !e.claimProbe(start, limit) {
 		return
 	}
@@ -168,7 +169,8 @@ func (c *Call) leaveEdge(ctx context.Context, s *Server, err error) bool {
 		c.edge.isOver = true
 		return true
 	}
-	c.tried, c.edge.hasRejected = allServers, true
+	c.tried = allServers
+	c.edge.hasRejected = true
 	return false
 }
 

@@ -165,7 +165,8 @@ func (l *lane[T]) tryOthers(retries context.Context, c *Call, slow *Server, send
 	defer context.AfterFunc(l.ctx, cancel)()
 	others := *c
 	others.policy.Edge = nil
-	others.busy, others.tried = c.excluded(slow), 0
+	others.busy = c.excluded(slow)
+	others.tried = 0
 	_, _ = others.Run(retries, func(s *Server) (*Server, error) {
 		l.server = others.Connect(retries, s)
 		c.tried.add(l.server)

@@ -104,7 +104,8 @@ func Dial(addr string, options ...grpc.DialOption) (*grpc.ClientConn, error) {
 // dial returns a connection to addr that uses the gRPC resolver named scheme. It does not wait.
 func dial(scheme, addr string, options []grpc.DialOption) (*grpc.ClientConn, error) {
 	reconnect := backoff.DefaultConfig
-	reconnect.BaseDelay, reconnect.MaxDelay = 100*time.Millisecond, maxReconnectWait
+	reconnect.BaseDelay = 100 * time.Millisecond
+	reconnect.MaxDelay = maxReconnectWait
 	return grpc.NewClient(scheme+":///"+addr, slices.Concat([]grpc.DialOption{
 		grpc.WithDisableServiceConfig(),
 		grpc.WithDisableRetry(), // a Call retries, because it knows which requests are safe to retry

@@ -131,7 +131,8 @@ func (o *openStream[R]) receive() (err error) {
 // open starts the watchdog w, opens the stream and waits for its first message. It returns the stream and the
 // server that sent the message.
 func (st *Stream[R]) open(w *Watchdog, c *Call, s *Server) (openStream[R], *Server, error) {
-	ctx, timeout := w.Context(), st.IdleTimeout
+	ctx := w.Context()
+	timeout := st.IdleTimeout
 	if c.policy.SplitTimeout || s.IsEdge() {
 		timeout = c.AttemptTimeout(ctx, s)
 	}

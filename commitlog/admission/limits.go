@@ -107,7 +107,8 @@ func (l *Limits) require(c *Claim, size int64, revokes bool) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	sizeErr, logErr := c.requireSize(size, maxSize), l.requireLogLocked(c, revokes)
+	sizeErr := c.requireSize(size, maxSize)
+	logErr := l.requireLogLocked(c, revokes)
 	if size+c.growth <= c.limit {
 		l.reserve.release(c.owner)
 	}

@@ -97,7 +97,8 @@ func (v *verifier) requireCompared(ctx context.Context, t trigger, filter column
 	var tables, numbers []string
 	for table, columns := range v.columns {
 		for _, number := range columns {
-			tables, numbers = append(tables, table), append(numbers, strconv.Itoa(number))
+			tables = append(tables, table)
+			numbers = append(numbers, strconv.Itoa(number))
 		}
 	}
 	// Triggers cannot see the values of virtual generated columns, so treat these columns as hidden.

@@ -54,7 +54,8 @@ func (c *connection) open(ctx context.Context) error {
 	if err != nil {
 		return connectError(ctx, err)
 	}
-	c.conn, c.pg = conn, conn.PgConn()
+	c.conn = conn
+	c.pg = conn.PgConn()
 	return nil
 }
 

@@ -69,7 +69,9 @@ func New(config pgconnect.Config, name string) (*DB, error) {
 
 // Use makes later snapshots run the queries in file, regardless of the definition stored in the database.
 func (db *DB) Use(file *syncfile.File) {
-	db.file, db.relations, db.targets = file, nil, targetsBySource(file)
+	db.file = file
+	db.relations = nil
+	db.targets = targetsBySource(file)
 	for _, r := range file.Relations {
 		db.relations = append(db.relations, &relation{Relation: r})
 	}

@@ -185,7 +185,8 @@ func (s *Snapshot) compareLayouts(ctx context.Context, mayWait bool) error {
 		switch fingerprint, _ := catalog.describe(r.layout); {
 		case fingerprint == r.layout.fingerprint:
 		case mayWait:
-			r.layout, err = nil, errTablesChanged
+			r.layout = nil
+			err = errTablesChanged
 		default:
 			s.db.fail(r, errTablesChanged)
 		}
@@ -229,8 +230,11 @@ func (c catalog) describe(l *layout) (fingerprint, files string) {
 func (s *Snapshot) readCatalog(ctx context.Context, layouts ...*layout) (catalog, error) {
 	var tables, enums, composites, functions, operators []string
 	for _, l := range layouts {
-		tables, enums, composites = append(tables, l.tables...), append(enums, l.enums...), append(composites, l.composites...)
-		functions, operators = append(functions, l.functions...), append(operators, l.operators...)
+		tables = append(tables, l.tables...)
+		enums = append(enums, l.enums...)
+		composites = append(composites, l.composites...)
+		functions = append(functions, l.functions...)
+		operators = append(operators, l.operators...)
 	}
 
 	rows, err := s.run(ctx, fmt.Sprintf(`

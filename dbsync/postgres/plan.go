@@ -99,7 +99,9 @@ func (v *verifier) warnOfMissingIndex(ctx context.Context, table syncfile.TableN
 	if err != nil || len(rows) == 0 {
 		return err
 	}
-	name, hasIndex, isText := rows[0][0], rows[0][1] == sqlTrue, rows[0][2] == sqlTrue
+	name := rows[0][0]
+	hasIndex := rows[0][1] == sqlTrue
+	isText := rows[0][2] == sqlTrue
 	switch {
 	case columns[0].cast == string(textKey) && !isText:
 		v.warnf("the query casts the key column %s of %s to text, so no index finds its rows; remove the cast", columns[0].name, name)

@@ -34,7 +34,8 @@ func removeOpenPolicies(tree string) (rest string, hasPolicies bool, err error) 
 			return "", false, setupErrorf("row-level security may hide rows from the sync's role, or from the owner of a view; " +
 				"give that role a policy FOR SELECT USING (true) and exempt it from restrictive policies, or give it BYPASSRLS")
 		}
-		tree, hasPolicies = tree[:field[0]]+after, true
+		tree = tree[:field[0]] + after
+		hasPolicies = true
 	}
 }
 

@@ -94,7 +94,9 @@ func (db *DB) verifyRelations(ctx context.Context, mayWait bool) error {
 		l, err := db.verify(ctx, r, waits)
 		switch {
 		case err == nil:
-			r.layout, r.err, r.symptoms = l, nil, ""
+			r.layout = l
+			r.err = nil
+			r.symptoms = ""
 		case !db.IsConnected(ctx) || (waits && isTransient(err)):
 			return err
 		default:

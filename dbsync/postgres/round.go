@@ -64,7 +64,8 @@ func (db *DB) Register(ctx context.Context, destination string, fence client.Syn
 		"%s; UPDATE %s.marks SET xid = pg_current_xact_id() WHERE NOT pg_visible_in_snapshot(xid, (SELECT pg_current_snapshot()))",
 		db.update("state", changes, "destination = "+literal(destination)+" AND "+db.holdsLease()), db.schema))
 	if err == nil {
-		db.fence, db.finished = fence, ""
+		db.fence = fence
+		db.finished = ""
 	}
 	return err
 }
@@ -213,7 +214,9 @@ func (r *Round) Finish(ctx context.Context, outcome Outcome) error {
 		return ErrFenced
 	}
 
-	db.fence, db.finished, db.layouts = outcome.Fence, r.visible, slices.Collect(maps.Values(r.layouts))
+	db.fence = outcome.Fence
+	db.finished = r.visible
+	db.layouts = slices.Collect(maps.Values(r.layouts))
 	db.watchdog.stalls.Store(0)
 	return nil
 }

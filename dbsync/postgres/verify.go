@@ -81,7 +81,9 @@ func (v *verifier) verify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	v.types, v.functions, v.operators = captures(typeField, tree), captures(functionField, tree), captures(operatorField, tree)
+	v.types = captures(typeField, tree)
+	v.functions = captures(functionField, tree)
+	v.operators = captures(operatorField, tree)
 	if err := v.verifyFunctions(ctx, tree); err != nil {
 		return err
 	}
@@ -153,7 +155,8 @@ func (v *verifier) parse(ctx context.Context) (tree string, err error) {
 		return "", setupErrorf("the server did not send the parse tree of the query; connect to PostgreSQL itself, or through a pooler that forwards notices")
 	}
 	rest, hasPolicies, err := removeOpenPolicies(tree)
-	v.columns, v.hasPolicies = readColumns(cmp.Or(rest, tree)), hasPolicies
+	v.columns = readColumns(cmp.Or(rest, tree))
+	v.hasPolicies = hasPolicies
 	if err != nil {
 		return "", err
 	}
@@ -205,7 +208,11 @@ func (v *verifier) verifyFunctions(ctx context.Context, tree string) error {
 
 	dependsOnTime := timeValue.MatchString(tree) || timeLiteral.MatchString(v.relation.Query)
 	for _, row := range rows {
-		signature, isImmutable, isVolatile, isBuiltIn, isCompiled := row[0], row[1] == "i", row[1] == "v", row[2] == sqlTrue, row[3] == sqlTrue
+		signature := row[0]
+		isImmutable := row[1] == "i"
+		isVolatile := row[1] == "v"
+		isBuiltIn := row[2] == sqlTrue
+		isCompiled := row[3] == sqlTrue
 
 		switch {
 		case isImmutable && (isBuiltIn || isCompiled):

@@ -127,7 +127,8 @@ func (p parser) file(node *yaml.Node) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	name, relations := fields["name"], fields["relations"]
+	name := fields["name"]
+	relations := fields["relations"]
 	if name == nil || relations == nil {
 		return nil, p.errorf(node, `the file needs the keys "name" and "relations"`)
 	}

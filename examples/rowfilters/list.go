@@ -69,7 +69,9 @@ func List(ctx context.Context, pemba *client.Client, db *sql.DB, user tuple.Subj
 // LoadMore returns the next page of the documents that a user may view. after is the last document of the previous page,
 // or nil. A short page is the last one. If the user's filter is too large, LoadMore checks unfiltered rows in batches.
 func LoadMore(ctx context.Context, pemba *client.Client, db *sql.DB, user tuple.Subject, after *Document) (page []Document, err error) {
-	where, args, batchSize := "true", []any{}, 500
+	where := "true"
+	args := []any{}
+	batchSize := 500
 	check := func(rows []Document) ([]Document, error) { return checkRows(ctx, pemba, user, rows) }
 
 	filter, err := pemba.RowFilter(ctx, client.RowFilterRequest{Type: "document", Permission: "view", Subject: user, Columns: columns})

@@ -150,7 +150,9 @@ func decide(
 		return r, nil, nil
 	}
 
-	r.Invariant, r.Verdict, r.Reason = invariant, result.Verdict, result.Reason
+	r.Invariant = invariant
+	r.Verdict = result.Verdict
+	r.Reason = result.Reason
 	for _, relation := range result.Cyclic {
 		if !slices.Contains(set.Acyclic, relation.String()) {
 			r.Unlisted = append(r.Unlisted, relation.String())

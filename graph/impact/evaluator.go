@@ -220,7 +220,8 @@ func (e *evaluator) list(key atomKey) (accesses []Access) {
 	}()
 
 	for _, typ := range slices.Compact(types) {
-		first, index := len(accesses), map[string]int{}
+		first := len(accesses)
+		index := map[string]int{}
 		unlisted := denied(key, tuple.Subject{})
 		for side := range e.model.sides {
 			ok := e.listSide(side, key, typ, func(id string, o graph.Outcome) bool {
@@ -256,7 +257,8 @@ func (e *evaluator) list(key atomKey) (accesses []Access) {
 // listSide yields the subjects of one type that are listed before (side 0) or after (side 1) the change. It
 // reports whether the list is complete.
 func (e *evaluator) listSide(side int, key atomKey, typ string, yield func(id string, o graph.Outcome) bool) bool {
-	s, ok := e.model.sides[side], true
+	s := e.model.sides[side]
+	ok := true
 	if s.relations[key.member()] == nil || !s.types[typ] {
 		return true
 	}

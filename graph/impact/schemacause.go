@@ -200,7 +200,8 @@ func (d *exprDiff) coverExpr(s *side, member Member, e schema.Expr, queue *[]Mem
 // smallest picks the expression that refers to the stored relation with the fewest tuples. If none refers to
 // a stored relation, it returns the first expression.
 func (d *exprDiff) smallest(s *side, exprs []schema.Expr) schema.Expr {
-	best, fewest := exprs[0], int64(-1)
+	best := exprs[0]
+	fewest := int64(-1)
 	for _, e := range exprs {
 		ref, ok := e.(*schema.Ref)
 		if !ok {
@@ -209,7 +210,8 @@ func (d *exprDiff) smallest(s *side, exprs []schema.Expr) schema.Expr {
 		m := Member{d.member.Type, ref.Name}
 		isStored := is[*schema.This](s.body(m))
 		if isStored && (fewest < 0 || d.tuples[m] < fewest) {
-			best, fewest = e, d.tuples[m]
+			best = e
+			fewest = d.tuples[m]
 		}
 	}
 	return best

@@ -111,7 +111,8 @@ func (s *search) run() {
 
 // findMembers returns the permission and the members that it depends on, and sets s.dependents.
 func (s *search) findMembers() []Member {
-	members, isKnown := []Member{s.out.Member}, map[Member]bool{s.out.Member: true}
+	members := []Member{s.out.Member}
+	isKnown := map[Member]bool{s.out.Member: true}
 	for i := 0; i < len(members); i++ {
 		uses := s.model.uses[members[i]]
 		if !s.spend(1+len(uses)) || !s.grow(1+len(uses)) {
@@ -363,7 +364,8 @@ func (s *search) expand(a *atom) bool {
 	if a.isExpanded {
 		return false
 	}
-	edges, known := s.dependents[a.member()], len(a.dependents)
+	edges := s.dependents[a.member()]
+	known := len(a.dependents)
 	for int(a.nextEdge) < len(edges) && len(a.dependents) == known && s.err == nil {
 		if e := &edges[a.nextEdge]; e.via == "" {
 			a.dependents = s.appendAtom(a.dependents, atomKey{a.object, e.dependent.Name})

@@ -147,10 +147,12 @@ func (r *Result) Summary() string {
 				continue
 			}
 
-			verb, preposition := [...]string{" would gain ", " would lose ", " may gain or lose "}[i], " on "
+			verb := [...]string{" would gain ", " would lose ", " may gain or lose "}[i]
+			preposition := " on "
 			isVerb := i != categoryUncertain && !p.IsRelation && IsVerb(p.Name)
 			if isVerb {
-				verb, preposition = [...]string{" could ", " could no longer "}[i], " "
+				verb = [...]string{" could ", " could no longer "}[i]
+				preposition = " "
 			}
 
 			c := clause{a.subjectsText() + verb, preposition + a.objectsText(), isVerb, p.IsRelation}

@@ -131,7 +131,8 @@ func (p Predicate) Size() (n int) {
 
 // LargestColumn returns the column with the most values in p.
 func (p Predicate) LargestColumn() string {
-	largest, sizes := IDColumn, map[string]int{}
+	largest := IDColumn
+	sizes := map[string]int{}
 	leaves, _ := p.Leaves()
 	for _, leaf := range leaves {
 		sizes[leaf.Column] += len(leaf.IDs)

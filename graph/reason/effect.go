@@ -44,12 +44,14 @@ func (e *Effects) size() int {
 // effects computes the side effects of changes, within the remaining budget.
 func (s *search) effects(changes []graph.Override) (effects Effects) {
 	query := s.query
-	queried, subject := impact.Member{Type: query.Object.Type, Name: query.Permission}, query.Subjects[0]
+	queried := impact.Member{Type: query.Object.Type, Name: query.Permission}
+	subject := query.Subjects[0]
 	if subject.Relation == tuple.NonUserset {
 		subject.Relation = ""
 	}
 
-	subjects, objects := map[tuple.Subject]bool{}, map[tuple.Object]bool{}
+	subjects := map[tuple.Subject]bool{}
+	objects := map[tuple.Object]bool{}
 	hasWildcard := false
 	maxObjects := s.graph.Thresholds().MaxCountedObjects
 	var timeLimit time.Duration
@@ -85,14 +87,17 @@ func (s *search) effects(changes []graph.Override) (effects Effects) {
 				return false
 			}
 
-			subjects[a.Subject], objects[a.Object] = true, true
+			subjects[a.Subject] = true
+			objects[a.Object] = true
 			hasWildcard = hasWildcard || (!isSubject && a.Subject.IsWildcard())
 			return true
 		},
 	})
 	s.charge(result.Reads, err)
 
-	effects.subjects, effects.objects, effects.reach = describe(subjects, "subjects"), describe(objects, "objects"), len(result.Permissions)
+	effects.subjects = describe(subjects, "subjects")
+	effects.objects = describe(objects, "objects")
+	effects.reach = len(result.Permissions)
 	delete(subjects, subject)
 	delete(objects, query.Object)
 	effects.OtherSubjects, effects.OtherObjects = len(subjects), len(objects)
@@ -107,7 +112,8 @@ func (s *search) effects(changes []graph.Override) (effects Effects) {
 		}
 	}
 	if hasWildcard {
-		effects.OtherSubjects, effects.subjects = impact.Everybody, "everybody"
+		effects.OtherSubjects = impact.Everybody
+		effects.subjects = "everybody"
 	}
 
 	effects.Impact.Permissions = slices.DeleteFunc(result.Permissions, func(p impact.Permission) bool { return p.IsUnchanged() })

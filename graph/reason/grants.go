@@ -61,7 +61,8 @@ func (r *Reason) FindAllAccess(ctx context.Context, g *graph.Graph, v store.View
 	if err != nil || len(grants.Access) == 0 {
 		return unlessQueryError(err)
 	}
-	r.Access, r.HasMore = grants.Access, grants.HasMore
+	r.Access = grants.Access
+	r.HasMore = grants.HasMore
 
 	needsNoTuple := func(a Access) bool { return a.length() == 0 }
 	if r.HasMore || slices.ContainsFunc(r.Access, needsNoTuple) {
@@ -78,7 +79,8 @@ func (r *Reason) FindAllAccess(ctx context.Context, g *graph.Graph, v store.View
 // withoutPaths returns a copy of q that hides all tuples on the given paths, whether stored or contextual.
 func withoutPaths(q *graph.Query, ways []Access) *graph.Query {
 	changed := *q
-	changed.Contextual, changed.Overrides = slices.Clone(q.Contextual), slices.Clone(q.Overrides)
+	changed.Contextual = slices.Clone(q.Contextual)
+	changed.Overrides = slices.Clone(q.Overrides)
 	for _, a := range ways {
 		for _, s := range slices.Concat(a.Paths...) {
 			key := s.Tuple.Key()

@@ -55,7 +55,9 @@ func FindKept(ctx context.Context, g *graph.Graph, v store.View, q graph.Query) 
 			}
 
 			examined++
-			q.Object, q.Permission, q.Subjects = k.Object, k.Permission, []tuple.Subject{k.Subject}
+			q.Object = k.Object
+			q.Permission = k.Permission
+			q.Subjects = []tuple.Subject{k.Subject}
 			k.Grants = s.grants(changes)
 			if len(k.Access) == 0 {
 				continue

@@ -287,7 +287,8 @@ func isNear(a Access, gaps []gap, distance int) bool {
 // findExpired looks for expired tuples of the subject that would give access if they were valid, and adds
 // them to f.ignored. It is needed when the explanation was truncated and may not show them.
 func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, q *graph.Query) error {
-	tuplesLeft, reads := g.Thresholds().MaxSubjectTuples, g.Thresholds().MaxExpiredReads
+	tuplesLeft := g.Thresholds().MaxSubjectTuples
+	reads := g.Thresholds().MaxExpiredReads
 	for t := range v.Tuples(tuple.Filter{SubjectType: q.Subjects[0].Type, SubjectID: q.Subjects[0].ID}) {
 		tuplesLeft--
 		if tuplesLeft < 0 || reads < 0 {

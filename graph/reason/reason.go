@@ -88,7 +88,8 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Query) 
 	if err := misses.assume(ctx, g, v, q); err != nil {
 		return &Reason{Explanation: &graph.Explanation{}}, err
 	}
-	r.Access, r.HasMoreMisses = misses.nearest(), misses.isPartial
+	r.Access = misses.nearest()
+	r.HasMoreMisses = misses.isPartial
 	return r, nil
 }
 

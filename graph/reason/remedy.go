@@ -92,7 +92,9 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 func (s *search) sortByHarm(remedies []Remedy, removesAccess bool) {
 	wide := s.graph.Thresholds().MaxCountedObjects + 1
 	harm := func(m Remedy) []int {
-		subjects, objects, size := m.OtherSubjects, m.OtherObjects, m.size()
+		subjects := m.OtherSubjects
+		objects := m.OtherObjects
+		size := m.size()
 		isOwn := s.allNameSubject(m.Changes...)
 
 		// If the comparison is incomplete, assume that many subjects are affected. The exception is a change
@@ -104,17 +106,20 @@ func (s *search) sortByHarm(remedies []Remedy, removesAccess bool) {
 
 		reach := 0
 		if !m.Impact.IsComplete() || objects >= wide {
-			objects, size = wide, 0
+			objects = wide
+			size = 0
 			if isOwn {
 				reach = m.reach
 			}
 		}
 
-		changesGroup, distance := 0, s.distance(m.Changes)
+		changesGroup := 0
+		distance := s.distance(m.Changes)
 		if removesAccess && !isOwn {
 			// Ignore the distance, so that these remedies keep their order along the path. That order is
 			// better, because a deletion nearer to the subject affects fewer other subjects.
-			changesGroup, distance = 1, 0
+			changesGroup = 1
+			distance = 0
 		}
 		return []int{subjects, changesGroup, objects, size, distance, reach, len(m.Changes)}
 	}
@@ -258,7 +263,8 @@ func (s *search) withShare(shares int, f func()) {
 func (s *search) charge(reads int, err error) bool {
 	s.budget -= reads + readsPerQuery
 	if err != nil && !IsQueryError(err) {
-		s.budget, s.err = 0, err
+		s.budget = 0
+		s.err = err
 	}
 	return err == nil
 }

@@ -37,7 +37,8 @@ func (t *text) remedies(r *Reason) {
 	shown := r.Remedies[:min(len(r.Remedies), maxShown)]
 	changesWidth, effectsWidth := 0, 0
 	for i := range shown {
-		changesWidth, effectsWidth = max(changesWidth, len(shown[i].brief())), max(effectsWidth, len(shown[i].Text()))
+		changesWidth = max(changesWidth, len(shown[i].brief()))
+		effectsWidth = max(effectsWidth, len(shown[i].Text()))
 	}
 
 	for i := range shown {
@@ -98,14 +99,16 @@ func (e *Effects) Text() string {
 		verb = "lose"
 	}
 
-	before, after := e.subjects+" would "+verb+" ", " on "+e.objects
+	before := e.subjects + " would " + verb + " "
+	after := " on " + e.objects
 	// If the comparison stopped early, a permission without examples may still be affected.
 	isUnknown := func(p impact.Permission) bool { return !slices.Contains(names, p.Name) }
 	switch {
 	case e.exceedsCount && slices.ContainsFunc(e.Impact.Permissions, isUnknown):
 		before += "at least "
 	case !e.exceedsCount && !e.Impact.IsComplete():
-		before, after = "warning: not all effects are known; someone would "+verb+" ", ""
+		before = "warning: not all effects are known; someone would " + verb + " "
+		after = ""
 	}
 
 	// List as many names as fit into the line.

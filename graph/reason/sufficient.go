@@ -38,7 +38,8 @@ func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Query)
 	}
 
 	isolated := *q
-	isolated.Contextual, isolated.Overrides = nil, graph.Writes(tuples...)
+	isolated.Contextual = nil
+	isolated.Overrides = graph.Writes(tuples...)
 	a, err := alone.Check(ctx, v, &isolated)
 	if err != nil && !IsQueryError(err) {
 		return nil, false, err

@@ -95,10 +95,12 @@ func kindOf(s tuple.Subject) string {
 
 // headline returns the decision as a sentence, such as "yes: user:ann can view doc:plan".
 func (r *Reason) headline() string {
-	can, cannot := "can "+r.Permission, "cannot "+r.Permission
+	can := "can " + r.Permission
+	cannot := "cannot " + r.Permission
 	if r.isRelation || !impact.IsVerb(r.Permission) {
 		named := impact.Naming(r.isRelation, r.Permission)
-		can, cannot = "has "+named+" on", "does not have "+named+" on"
+		can = "has " + named + " on"
+		cannot = "does not have " + named + " on"
 	}
 	statement := fmt.Sprintf("%s %s %s", r.subjects(), can, r.Object)
 	switch {

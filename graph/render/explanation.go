@@ -69,7 +69,8 @@ func writeStep(s *graph.Step, out textWriter, indent, role string, isSubtracted 
 		word = "no match"
 	}
 
-	title, below := stepTitle(s), indent+"  "
+	title := stepTitle(s)
+	below := indent + "  "
 	note := s.Note
 	if isLeaf(s) && note != "" {
 		title = strings.TrimSpace(title + " (" + note + ")")
@@ -89,7 +90,8 @@ func writeStep(s *graph.Step, out textWriter, indent, role string, isSubtracted 
 	}
 
 	for i, c := range steps {
-		role, isMinus := "", s.Kind == graph.StepExclusion && i == 1
+		role := ""
+		isMinus := s.Kind == graph.StepExclusion && i == 1
 		if isMinus {
 			role = "minus "
 		}

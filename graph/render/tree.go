@@ -32,7 +32,8 @@ func writeTree(t *graph.Tree, out textWriter, first, rest, role string) {
 		t, nodes = nodes[0], nodes[0].Children
 	}
 	for i, c := range nodes {
-		role, below := "", rest+"|  "
+		role := ""
+		below := rest + "|  "
 		if t.Kind == graph.TreeExclusion && i == 1 {
 			role = "minus "
 		}

@@ -98,7 +98,8 @@ type Write struct {
 // r.Tuples[i]. Cells are escaped so that a spreadsheet cannot interpret them as formulas. WriteCSV returns
 // the first error from w.
 func (r *Review) WriteCSV(w io.Writer, h Header, writes []Write) error {
-	h.Status, h.Rows = Complete, strconv.Itoa(len(r.Rows))
+	h.Status = Complete
+	h.Rows = strconv.Itoa(len(r.Rows))
 	if r.Incomplete != "" {
 		h.Status = "incomplete: " + r.Incomplete
 	}
@@ -179,21 +180,31 @@ func (r *Row) record(textOf func(uint32) string, writes []Write) Record {
 		var first, written string
 		var write Write
 		if len(texts) > 0 {
-			first, write = texts[0], writes[p.Tuples[0]]
+			first = texts[0]
+			write = writes[p.Tuples[0]]
 		}
 		if write.Time != 0 {
 			written = unixnano.Format(write.Time - write.Time%1e9)
 		}
 
-		via, paths, granting = append(via, p.Via), append(paths, strings.Join(texts, " > ")), append(granting, first)
-		authors, times, reasons = append(authors, write.Author), append(times, written), append(reasons, write.Reason)
+		via = append(via, p.Via)
+		paths = append(paths, strings.Join(texts, " > "))
+		granting = append(granting, first)
+		authors = append(authors, write.Author)
+		times = append(times, written)
+		reasons = append(reasons, write.Reason)
 	}
 	if r.HasMorePaths {
-		via, paths = append(via, MorePaths), append(paths, MorePaths)
+		via = append(via, MorePaths)
+		paths = append(paths, MorePaths)
 	}
 
-	out.Via, out.Paths, out.GrantingTuple = strings.Join(via, PathSeparator), strings.Join(paths, PathSeparator), strings.Join(granting, PathSeparator)
-	out.Author, out.Time, out.Reason = joinParts(authors), joinParts(times), joinParts(reasons)
+	out.Via = strings.Join(via, PathSeparator)
+	out.Paths = strings.Join(paths, PathSeparator)
+	out.GrantingTuple = strings.Join(granting, PathSeparator)
+	out.Author = joinParts(authors)
+	out.Time = joinParts(times)
+	out.Reason = joinParts(reasons)
 	return out
 }
 

@@ -22,12 +22,14 @@ func (b *builder) findPeers(ctx context.Context, object tuple.Object, maxReads i
 		class int
 		tuple tuple.Tuple
 	}
-	classes, steps := map[tuple.Subject]int{}, map[step]int{}
+	classes = map[tuple.Subject]int{}
+	steps := map[step]int{}
 
 	// Collect the objects that paths may pass through. They cannot be peers, and are removed from the classes
 	// at the end.
 	unique := []tuple.Object{object}
-	queue, isQueued := []tuple.Object{object}, map[tuple.Object]bool{object: true}
+	queue := []tuple.Object{object}
+	isQueued := map[tuple.Object]bool{object: true}
 
 	// On return, stop counting the memory used by this search.
 	defer func(bytes int) { b.bytes = bytes }(b.bytes)
@@ -91,7 +93,8 @@ var errTooManyReads = errors.New("too many reads")
 
 // copyPaths gives the row a copy of its peer's paths, with the peer's subject replaced by the row's subject.
 func (b *builder) copyPaths(row, peer *Row) error {
-	row.Paths, row.HasMorePaths = slices.Clone(peer.Paths), peer.HasMorePaths
+	row.Paths = slices.Clone(peer.Paths)
+	row.HasMorePaths = peer.HasMorePaths
 	size := 0
 	for i := range row.Paths {
 		p := &row.Paths[i]

@@ -163,14 +163,18 @@ func Run(ctx context.Context, g *graph.Graph, v store.View, q *Query, lease grap
 	defer cancel()
 
 	// These strings go into the message that explains why a review is incomplete.
-	where, noun := "", "row"
+	where := ""
+	noun := "row"
 	var err error
 	if q.BySubject {
-		noun, err = "subject", b.addSubjects(limited)
+		noun = "subject"
+		err = b.addSubjects(limited)
 	}
 	for i := 0; i < len(q.Permissions) && !q.BySubject && err == nil; i++ {
-		p, first := q.Permissions[i], len(b.out.Rows)
-		where, err = " in "+p.Type+"#"+p.Name, b.addPermission(limited, p)
+		p := q.Permissions[i]
+		first := len(b.out.Rows)
+		where = " in " + p.Type + "#" + p.Name
+		err = b.addPermission(limited, p)
 		if err := sortWithPauses(ctx, b, b.out.Rows[first:], compareRows); err != nil {
 			return nil, err
 		}
@@ -274,7 +278,8 @@ func (b *builder) addAllPaths(ctx context.Context, rows []Row) (n int, err error
 	// firstRows holds the first row of each class.
 	firstRows := map[int]*Row{}
 	for i := range rows {
-		row, class := &rows[i], classes[rows[i].Subject]
+		row := &rows[i]
+		class := classes[rows[i].Subject]
 		err = b.pause(ctx)
 		switch {
 		case err != nil, row.Outcome == graph.OutcomeDenied, row.Outcome == graph.OutcomeFailed:
@@ -347,11 +352,14 @@ func newRow(subject tuple.Subject, permission string, object tuple.Object, l gra
 	row := Row{Subject: subject, Permission: permission, Object: object, Outcome: graph.OutcomeAllowed}
 	switch {
 	case l.Err != nil:
-		row.Outcome, row.Note = graph.OutcomeFailed, l.Err.Error()
+		row.Outcome = graph.OutcomeFailed
+		row.Note = l.Err.Error()
 	case l.Decision == graph.Conditional:
-		row.Outcome, row.Note = graph.OutcomeConditional, "depends on "+strings.Join(l.Missing, ", ")
+		row.Outcome = graph.OutcomeConditional
+		row.Note = "depends on " + strings.Join(l.Missing, ", ")
 	case l.Decision == graph.Denied:
-		row.Outcome, row.Note = graph.OutcomeDenied, "excepted from "+subject.Type+":*"
+		row.Outcome = graph.OutcomeDenied
+		row.Note = "excepted from " + subject.Type + ":*"
 	}
 	return row
 }
@@ -413,7 +421,8 @@ func (b *builder) addPaths(ctx context.Context, row *Row, q *graph.Query) error 
 		a.Paths = withWildcardsLast(a.Paths)
 		p.Kind, p.Via = describe(a.Paths)
 		if p.Kind == KindWildcard && b.deniesUnnamedSubject(ctx, *q) {
-			p.Kind, p.Via = KindIndirect, "as an exception from a ban of "+row.Subject.Type+":*"
+			p.Kind = KindIndirect
+			p.Via = "as an exception from a ban of " + row.Subject.Type + ":*"
 		}
 
 		for _, step := range slices.Concat(a.Paths...) {

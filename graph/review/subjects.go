@@ -78,7 +78,8 @@ func (b *builder) addToSet(s *subjectSet, subject tuple.Subject) error {
 	case len(s.list) == s.limit:
 		return errFull
 	}
-	s.list, s.has[subject] = append(s.list, subject), true
+	s.list = append(s.list, subject)
+	s.has[subject] = true
 	return b.grow(rowBytes + len(subject.ID))
 }
 
@@ -144,7 +145,8 @@ func (b *builder) addSubject(ctx context.Context, subject tuple.Subject) (err er
 func (b *builder) rowsOf(ctx context.Context, subject tuple.Subject, hidden []graph.Override) (rows []Row, err error) {
 	for _, p := range b.Permissions {
 		q := b.checkOf(subject, p.Name, b.Target.Object())
-		q.Overrides, q.Shared = slices.Concat(b.Overrides, hidden), nil
+		q.Overrides = slices.Concat(b.Overrides, hidden)
+		q.Shared = nil
 		a, checkErr := b.graph.Check(ctx, b.view, q)
 		if checkErr != nil && !reason.IsQueryError(checkErr) {
 			return nil, checkErr

@@ -41,7 +41,8 @@ func describe(paths []reason.Path) (Kind, string) {
 	for _, p := range paths {
 		k, phrase := describeOne(p)
 		if k == KindWildcard && !paths[0].StartsAtWildcard() {
-			k, phrase = KindIndirect, "with "+p[0].Tuple.Relation+" of "+p[0].Tuple.Object.String()
+			k = KindIndirect
+			phrase = "with " + p[0].Tuple.Relation + " of " + p[0].Tuple.Object.String()
 		}
 		kind = min(kind, k)
 		if !slices.Contains(phrases, phrase) {

@@ -48,7 +48,8 @@ func (r *openFGATestConverter) group(t *openFGATest) testGroup {
 		return testGroup{tests: []test{{run: func(context.Context, *evaluator) Errors { return Errors{invalid} }}}}
 	}
 
-	r.testName, r.tests = t.Name, nil
+	r.testName = t.Name
+	r.tests = nil
 	r.counts.Tuples += len(tuples)
 	for _, c := range t.Check {
 		r.addError(c.line, "check", r.addChecks(c.value, c.line))
@@ -69,7 +70,8 @@ func (e *assertionError) Error() string { return e.text }
 
 // add adds a test that runs the given assertion. The query string describes the test in the failure message.
 func (r *openFGATestConverter) add(line int, query string, target schema.RelationName, assert func(context.Context, *evaluator) error) {
-	file, testName := r.file.Name, r.testName
+	file := r.file.Name
+	testName := r.testName
 	run := func(ctx context.Context, ev *evaluator) Errors {
 		err := assert(ctx, ev)
 		if err == nil {

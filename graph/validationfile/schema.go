@@ -91,7 +91,8 @@ func (s Schema) Errors(err error) (errs Errors) {
 		e := s.errorAt(m.Line, m.Column, bare.Error())
 		if m.Expected != "" {
 			// Append the hint to Expected, in the same format as in the error message.
-			e.Found, e.Expected = m.Word, (&schema.Error{Message: m.Expected, Hint: m.Hint}).Error()
+			e.Found = m.Word
+			e.Expected = (&schema.Error{Message: m.Expected, Hint: m.Hint}).Error()
 		}
 		errs = append(errs, e)
 	}

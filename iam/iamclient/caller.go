@@ -142,7 +142,8 @@ func (c *Caller) BatchCheck(ctx context.Context, checks []client.Check) (client.
 		err := c.setSubject(&check.Subject)
 		if i > 0 && (client.Internal{}).HaveSameContextualTuples(&checks[i-1], &checks[i]) {
 			// Reuse the previous check's slices to avoid copying the memberships again.
-			check.ContextualTuples, check.ContextualRelations = completed[i-1].ContextualTuples, completed[i-1].ContextualRelations
+			check.ContextualTuples = completed[i-1].ContextualTuples
+			check.ContextualRelations = completed[i-1].ContextualRelations
 		} else if err == nil {
 			err = c.addMemberships(&check.ContextualTuples, &check.ContextualRelations)
 		}

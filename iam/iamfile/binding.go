@@ -137,7 +137,8 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 
 	hasPassed := func(expiresAt int64) bool { return expiresAt != 0 && expiresAt <= p.Now }
 	// Both maps hold each binding's ExpiresAt, indexed by binding key.
-	existing, declared := map[string]int64{}, map[string]int64{}
+	existing := map[string]int64{}
+	declared := map[string]int64{}
 	current := p.bindingsOn(ctx, n)
 	for _, g := range current {
 		existing[g.key()] = g.ExpiresAt

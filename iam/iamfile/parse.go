@@ -59,7 +59,8 @@ var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
 
 // syntaxError records an error from the YAML library, taking the line number from its message.
 func (p *parser) syntaxError(err error) {
-	text, line := err.Error(), 1
+	text := err.Error()
+	line := 1
 	if m := yamlLine.FindStringSubmatch(text); m != nil {
 		text = text[len(m[0]):]
 		if n, err := strconv.Atoi(m[1]); err == nil {

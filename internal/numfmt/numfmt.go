@@ -29,7 +29,8 @@ func Count[N int | int64](n N, noun string) string {
 // Bytes formats a size with a binary unit, as in "512 B" or "1.5 MiB".
 func Bytes(n int64) string {
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
-	size, i := float64(n), 0
+	size := float64(n)
+	i := 0
 	for size >= 1024 && i < len(units)-1 {
 		size /= 1024
 		i++

@@ -103,7 +103,8 @@ func New(config Config) (*Connector, error) {
 		return nil, err
 	}
 	if info, err := os.Stat(config.File); err == nil && !info.Mode().IsRegular() {
-		config.URL, config.File = url, ""
+		config.URL = url
+		config.File = ""
 	}
 	config.Log = cmp.Or(config.Log, slog.New(slog.DiscardHandler))
 	return &Connector{config: config, poolSize: parsed.poolSize, url: url}, nil
@@ -112,7 +113,8 @@ func New(config Config) (*Connector, error) {
 // read returns the current URL in both text and parsed form. If c.File is set, the URL is read from that
 // file.
 func (c *Config) read() (string, parsedURL, error) {
-	url, source := strings.TrimSpace(c.URL), c.Names.URLFlag
+	url := strings.TrimSpace(c.URL)
+	source := c.Names.URLFlag
 	if c.File != "" {
 		data, err := system.ReadFile(c.File)
 		if err != nil && (strings.Contains(c.File, "://") || strings.ContainsAny(c.File, "@=")) {
@@ -122,7 +124,8 @@ func (c *Config) read() (string, parsedURL, error) {
 		if err != nil {
 			return "", parsedURL{}, fmt.Errorf("%s: %w", c.Names.FileFlag, err)
 		}
-		url, source = strings.TrimSpace(string(data)), c.Names.FileFlag+" "+c.File
+		url = strings.TrimSpace(string(data))
+		source = c.Names.FileFlag + " " + c.File
 	}
 	parsed, err := c.parse(url)
 	if err != nil {
@@ -139,8 +142,10 @@ func (c *Connector) PoolSize() int { return c.poolSize }
 func (c *Connector) reread() (*pgx.ConnConfig, error) {
 	url, parsed, err := c.config.read()
 	c.mu.Lock()
-	wasInvalid, previous := c.isFileInvalid, c.url
-	c.isFileInvalid, c.url = err != nil, cmp.Or(url, previous)
+	wasInvalid := c.isFileInvalid
+	previous := c.url
+	c.isFileInvalid = err != nil
+	c.url = cmp.Or(url, previous)
 	c.mu.Unlock()
 	if err == nil {
 		if url != previous {
@@ -184,7 +189,9 @@ func (c *Connector) connect(ctx context.Context, onNotice pgconn.NoticeHandler, 
 	config.OnNotice = onNotice
 
 	c.mu.Lock()
-	last, wasSuspect, generation := slices.Index(servers, c.server), c.isSuspect, c.generation
+	last := slices.Index(servers, c.server)
+	wasSuspect := c.isSuspect
+	generation := c.generation
 	c.mu.Unlock()
 
 	// Begin with the most recently used server, or try it last if it is suspect.
@@ -219,7 +226,8 @@ func (c *Connector) connect(ctx context.Context, onNotice pgconn.NoticeHandler, 
 		defer c.mu.Unlock()
 		c.started = started
 		if s != c.server || (wasSuspect && generation == c.generation) {
-			c.server, c.isSuspect = s, false
+			c.server = s
+			c.isSuspect = false
 			c.generation++
 		}
 		return &Conn{Conn: conn, connector: c, server: s, generation: c.generation}, nil
@@ -267,7 +275,10 @@ func serversOf(config *pgx.ConnConfig) []server {
 func onlyServer(config *pgx.ConnConfig, s server) *pgx.ConnConfig {
 	config = config.Copy()
 	attempts := slices.DeleteFunc(attemptsOf(config), func(a *pgconn.FallbackConfig) bool { return a.Host != s.host || a.Port != s.port })
-	config.Host, config.Port, config.TLSConfig, config.Fallbacks = s.host, s.port, attempts[0].TLSConfig, attempts[1:]
+	config.Host = s.host
+	config.Port = s.port
+	config.TLSConfig = attempts[0].TLSConfig
+	config.Fallbacks = attempts[1:]
 	return config
 }
 
@@ -316,7 +327,9 @@ func (c *Conn) IsSuspect() bool {
 // to the current server. Otherwise it closes the connection.
 func (c *Conn) renew() {
 	c.connector.mu.Lock()
-	server, started, generation := c.connector.server, c.connector.started, c.connector.generation
+	server := c.connector.server
+	started := c.connector.started
+	generation := c.connector.generation
 	c.connector.mu.Unlock()
 	if c.server == server && started != "" && startTime(context.Background(), c.Conn, renewTimeout) == started {
 		c.generation = generation

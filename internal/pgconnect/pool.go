@@ -73,7 +73,9 @@ type waiter struct {
 func (c *Connector) NewPool(onNotice pgconn.NoticeHandler) *Pool {
 	ctx, stop := context.WithCancel(context.Background())
 	p := &Pool{connector: c, onNotice: onNotice, wake: make(chan struct{}, 1), stop: stop}
-	p.Urgent, p.Slow, p.renewing = &Lane{pool: p}, &Lane{pool: p}, &Lane{pool: p}
+	p.Urgent = &Lane{pool: p}
+	p.Slow = &Lane{pool: p}
+	p.renewing = &Lane{pool: p}
 	p.goroutines.Go(func() { p.fill(ctx) })
 	return p
 }
@@ -126,7 +128,8 @@ func (p *Pool) fill(ctx context.Context) {
 // callers get the error.
 func (p *Pool) addConnection(ctx context.Context) error {
 	p.mu.Lock()
-	hasOthers, wasSearching := p.openLocked() > 0, p.isSearching
+	hasOthers := p.openLocked() > 0
+	wasSearching := p.isSearching
 	p.mu.Unlock()
 	conn, err := p.connector.connect(ctx, p.onNotice, hasOthers)
 
@@ -206,7 +209,8 @@ func (l *Lane) Acquire(ctx context.Context) (*Conn, error) {
 		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/5*4)
 		defer cancel()
 	}
-	p, w := l.pool, &waiter{lane: l, done: make(chan struct{})}
+	p := l.pool
+	w := &waiter{lane: l, done: make(chan struct{})}
 	p.mu.Lock()
 	p.waiting = append(p.waiting, w)
 	p.dispatchLocked()

@@ -145,7 +145,8 @@ func checkTLSFiles(parameters url.Values, config *pgx.ConnConfig) error {
 	usesTLS, verifies := false, false
 	for _, a := range attemptsOf(config) {
 		if t := a.TLSConfig; t != nil {
-			usesTLS, verifies = true, verifies || !t.InsecureSkipVerify || t.VerifyPeerCertificate != nil || t.VerifyConnection != nil
+			usesTLS = true
+			verifies = verifies || !t.InsecureSkipVerify || t.VerifyPeerCertificate != nil || t.VerifyConnection != nil
 		}
 	}
 	switch {

@@ -148,7 +148,8 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 		switch v := v.(type) {
 		case *pb.BatchCheckRequest:
 			used := pb.BatchCheckRequestFromVTPool()
-			v.Items, v.ContextualTuples = used.Items, used.ContextualTuples
+			v.Items = used.Items
+			v.ContextualTuples = used.ContextualTuples
 		case *pb.BatchCheckResponse:
 			v.Results = pb.BatchCheckResponseFromVTPool().Results
 		case *pb.ListObjectsResponse:
@@ -183,7 +184,8 @@ func allocateResults[R any](b []byte) []*R {
 		}
 		b = b[1+n:]
 	}
-	list, elements := make([]*R, count), make([]R, count)
+	list := make([]*R, count)
+	elements := make([]R, count)
 	for i := range list {
 		list[i] = &elements[i]
 	}

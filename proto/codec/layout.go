@@ -68,7 +68,8 @@ func (l *layout) isPlain(b []byte) bool {
 			return false
 		}
 
-		f, rest := &l.fields[number], b[n:]
+		f := &l.fields[number]
+		rest := b[n:]
 		if f.kind == otherField {
 			n = protowire.ConsumeFieldValue(number, kind, rest)
 			if n < 0 {

@@ -178,7 +178,9 @@ func (f *Follower) Lost() uint64 { return f.lost.Load() }
 func (f *Follower) Wait(ctx context.Context) error {
 	for {
 		f.mu.Lock()
-		err, isFinal, changed := f.err, f.isFinal, f.changed.Changed()
+		err := f.err
+		isFinal := f.isFinal
+		changed := f.changed.Changed()
 		f.mu.Unlock()
 		switch {
 		case f.Replica() != nil:

@@ -102,7 +102,8 @@ func (m *Memory) replicasByHistory(own *Replica) []*Replica {
 
 // dropHistory frees the old revisions of c, and lowers its reservation accordingly.
 func (m *Memory) dropHistory(c *Replica) {
-	f, before := c.follower, c.Size()
+	f := c.follower
+	before := c.Size()
 	c.store.DropHistory()
 	size := c.Size()
 	if size < before {

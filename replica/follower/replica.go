@@ -265,7 +265,8 @@ func (c *Replica) apply(rev uint64, entry []byte) error {
 // advanceHorizon returns the oldest revision that must stay readable under the retention policy, or 0 if that
 // has not changed. It is called just before rev is applied.
 func (c *Replica) advanceHorizon(rev uint64) (oldest uint64) {
-	now, retention := time.Now(), c.Retention()
+	now := time.Now()
+	retention := c.Retention()
 	if retention < 0 || now.Sub(c.marks[len(c.marks)-1].time) < markInterval {
 		return 0
 	}

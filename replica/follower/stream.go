@@ -80,7 +80,8 @@ func (s *stream) handle(part *client.ReplicateMessage) error {
 		}
 	}
 
-	f, c := s.follower, s.data
+	f := s.follower
+	c := s.data
 	if c == nil {
 		// The server is busy and has not begun to send the snapshot.
 		return nil
@@ -199,7 +200,8 @@ func (s *stream) measure() error {
 	if memory == nil || (time.Since(s.measuredAt) < measureInterval && s.unmeasured < measureBytes) {
 		return nil
 	}
-	s.measuredAt, s.unmeasured = time.Now(), 0
+	s.measuredAt = time.Now()
+	s.unmeasured = 0
 	_, err := memory.reserve(s.follower, s.data, s.data.Size)
 	return err
 }

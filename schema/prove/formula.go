@@ -192,7 +192,8 @@ func (f *formula) term(t term) literal {
 		f.low = min(f.low, o.depth)
 		return never
 	}
-	depth, outerLow := len(f.open), f.low
+	depth := len(f.open)
+	outerLow := f.low
 	f.open[t] = openTerm{depth: depth, negations: f.negations}
 	f.low = unconditional
 	l := f.expr(t, t.member.Expr())

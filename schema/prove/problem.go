@@ -86,7 +86,8 @@ func newProblem(b *budget, s *schema.Schema, invariant *schema.Invariant) *probl
 		b.spend(allocationSteps + len(m.Types))
 		narrowed := *m.Relation
 		narrowed.Types = slices.DeleteFunc(slices.Clone(m.Types), func(t schema.TypeRestriction) bool { return !t.FitsSingle() })
-		m.Relation, m.isSingle = &narrowed, true
+		m.Relation = &narrowed
+		m.isSingle = true
 	}
 
 	e := &explorer{problem: p, budget: b, isSubjectType: map[string]bool{}, typeEdges: map[typeEdge]bool{}}

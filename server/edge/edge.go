@@ -284,7 +284,8 @@ func (n *Node) Tenants() []TenantStatus {
 		f := n.followers[name]
 		status := TenantStatus{Name: name, Loads: f.Loads(), Err: f.Err()}
 		if c := f.Replica(); c != nil {
-			status.HasCopy, status.Age = true, c.LastContact()
+			status.HasCopy = true
+			status.Age = c.LastContact()
 		}
 		all = append(all, status)
 	}

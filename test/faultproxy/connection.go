@@ -92,7 +92,8 @@ func (c *connection) forward(to, from net.Conn, d direction) {
 		n, err := from.Read(buffer)
 		data, isCut := c.inspect(bytes.Clone(buffer[:n]), d)
 		for c.awaitResume(d) && len(data) > 0 {
-			size, delay := len(data), time.Duration(0)
+			size := len(data)
+			delay := time.Duration(0)
 			if d == responses {
 				size, delay = c.transmit(size)
 			}

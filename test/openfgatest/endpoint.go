@@ -50,7 +50,8 @@ type Endpoint struct {
 func Open(t testing.TB, c server.Config) (*Endpoint, *server.Server) {
 	t.Helper()
 	storage := testnode.NewStorage(t)
-	c.DataDir, c.Log = storage.DataDir, harness.Discard
+	c.DataDir = storage.DataDir
+	c.Log = harness.Discard
 	c.Database = server.DatabaseConfig{URL: storage.DatabaseURL, EvictImmediately: storage.EvictImmediately}
 	node, err := server.Open(t.Context(), c)
 	harness.NoError(t, err)
@@ -188,7 +189,8 @@ func (e *Endpoint) OverGRPC(method, request string, headers map[string]string) R
 	header, _ := stream.Header()
 	r := Reply{Body: normalize(e.T, strings.Join(bodies, "")), Header: func(name string) string { return strings.Join(header.Get(name), ",") }}
 	if !errors.Is(err, io.EOF) {
-		r.Code, r.Message = status.Code(err), status.Convert(err).Message()
+		r.Code = status.Code(err)
+		r.Message = status.Convert(err).Message()
 	}
 	return r
 }
@@ -255,7 +257,8 @@ func (e *Endpoint) Send(verb, path, body string, headers map[string]string) Repl
 	if json.Unmarshal(text, &failure) != nil {
 		e.T.Fatalf("%s %s: got the status %d with %q, want an error in JSON", verb, path, r.Status, text)
 	}
-	r.Name, r.Message = cmp.Or(failure.Code, "stream"), cmp.Or(failure.Message, failure.Error.Message)
+	r.Name = cmp.Or(failure.Code, "stream")
+	r.Message = cmp.Or(failure.Message, failure.Error.Message)
 	return r
 }
 

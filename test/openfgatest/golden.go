@@ -70,7 +70,8 @@ func runFile(t *testing.T, path string, overHTTP, overGRPC *Endpoint) {
 			grpcReplies = grpcSession.run(t, d)
 		}
 		for i, r := range httpReplies {
-			text, code := httpSession.describe(r, show), ""
+			text := httpSession.describe(r, show)
+			code := ""
 			if grpcReplies != nil {
 				// An HTTP response with the status 204 has no body to compare.
 				if other := grpcSession.describe(grpcReplies[i], show); other != text && r.Status != 204 {

@@ -46,9 +46,11 @@ func mutate(r *rand.Rand, s *schema.Schema) *schema.Schema {
 		return s
 	case n < 34: // convert between relation and permission
 		if changed.Rewrite == nil {
-			changed.Types, changed.Rewrite = nil, operand(r, d)
+			changed.Types = nil
+			changed.Rewrite = operand(r, d)
 		} else {
-			changed.Types, changed.Rewrite = restrictions(r, s), nil
+			changed.Types = restrictions(r, s)
+			changed.Rewrite = nil
 		}
 	case changed.Rewrite == nil:
 		changed.Types = mutateTypes(r, s, changed.Types)

@@ -80,7 +80,8 @@ func tree(r *rand.Rand, n int, connect func(object, subject int)) {
 // ring arranges up to 64 objects in a circle, and connects each object to its nearest neighbors on both
 // sides.
 func ring(r *rand.Rand, _ int, connect func(object, subject int)) {
-	size, width := 15+r.IntN(50), 1+r.IntN(10)
+	size := 15 + r.IntN(50)
+	width := 1 + r.IntN(10)
 	for object := range size {
 		for distance := 1; distance <= width; distance++ {
 			connect(object, (object+distance)%size)

@@ -58,7 +58,8 @@ func methodScopes(method string) string {
 func apiReference(pkg string, api protosource.API, examples apiExamples) string {
 	var index, services, types strings.Builder
 	for _, full := range slices.Sorted(maps.Keys(api)) {
-		block, name := api[full], strings.TrimPrefix(full, pkg+".")
+		block := api[full]
+		name := strings.TrimPrefix(full, pkg+".")
 		if block.Package != pkg {
 			continue
 		}
@@ -86,7 +87,8 @@ func apiReference(pkg string, api protosource.API, examples apiExamples) string 
 			types.WriteString("\n| Field | Type | Description |\n|---|---|---|\n")
 		}
 		for _, m := range block.Members {
-			kind, meaning := m.Label, tableCell(m.Comment)
+			kind := m.Label
+			meaning := tableCell(m.Comment)
 			for _, typ := range m.Types {
 				kind += " " + typeLink(api, full, typ)
 			}

@@ -17,11 +17,13 @@ import (
 
 // commandReference returns the help text for cmd and all its subcommands.
 func commandReference(cmd *cobra.Command) string {
-	usage, settings := cmd.UsageString(), ""
+	usage := cmd.UsageString()
+	settings := ""
 	// Commands with these two flags accept all node settings. Link to the settings page instead of listing
 	// them.
 	if cmd.Flags().Lookup("history-retention") != nil && cmd.Flags().Lookup("config") != nil {
-		usage, settings = "Usage:\n  "+cmd.UseLine(), "See [configuration settings](settings.md) for this command's flags.\n\n"
+		usage = "Usage:\n  " + cmd.UseLine()
+		settings = "See [configuration settings](settings.md) for this command's flags.\n\n"
 		if cmd.HasExample() {
 			usage += "\n\nExamples:\n" + cmd.Example
 		}
@@ -60,7 +62,8 @@ func settingReference(root *cobra.Command) string {
 		}
 
 		value, usage := pflag.UnquoteUsage(f)
-		variable, byDefault := commands.EnvName(f.Name), ""
+		variable := commands.EnvName(f.Name)
+		byDefault := ""
 		// The default "0" marks an empty list.
 		if f.DefValue != "" && !(commands.IsList(f) && f.DefValue == "0") {
 			byDefault = "`" + f.DefValue + "`"

@@ -44,7 +44,8 @@ func (v stringValues) evaluate(exprs ...ast.Expr) (out []string) {
 // metricReference generates the reference page for metrics from the source code. Scraping a running node
 // would miss the metrics that depend on its configuration or traffic.
 func metricReference() string {
-	rows, values := map[string]string{}, stringValues{}
+	rows := map[string]string{}
+	values := stringValues{}
 
 	// args holds the metric's name, its help, and the names of its labels, mixed with empty strings.
 	add := func(kind string, args []string) {

@@ -38,7 +38,8 @@ func main() {
 		log.Fatalf("list packages: %v", err)
 	}
 
-	helpers, packages := references{}, map[string]references{}
+	helpers := references{}
+	packages := map[string]references{}
 	for line := range strings.Lines(string(out)) {
 		fields := strings.Split(line, ";")
 		path, dir, imports, files, testFiles := fields[0], fields[1], fields[2], fields[3], fields[4]

@@ -34,9 +34,11 @@ func (r *release) addPackages(p program, notices []byte, completions map[string]
 		if err != nil {
 			return err
 		}
-		info.Arch, info.MTime = p.arch, r.time
+		info.Arch = p.arch
+		info.MTime = r.time
 		info.Version, info.Prerelease, _ = strings.Cut(r.version, "-")
-		info.Homepage, info.License = r.sourceURL(), r.license.id
+		info.Homepage = r.sourceURL()
+		info.License = r.license.id
 
 		entries := []entry{
 			{name: "/usr/bin/pemba", mode: 0o755, data: p.data},

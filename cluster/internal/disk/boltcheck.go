@@ -254,7 +254,8 @@ func (b *boltFile) bytesAt(id uint64, n int64) ([]byte, error) {
 
 // checkElements checks all elements of a branch or leaf page, and the subtrees below them.
 func (b *boltFile) checkElements(page []byte, order *keyOrder) error {
-	flags, count := nativeEndian.Uint16(page[8:]), int(nativeEndian.Uint16(page[10:]))
+	flags := nativeEndian.Uint16(page[8:])
+	count := int(nativeEndian.Uint16(page[10:]))
 	if flags != boltBranch && flags != boltLeaf {
 		return fmt.Errorf("unexpected page type %#x", flags)
 	}
@@ -303,7 +304,8 @@ func countFits(page []byte, flags uint16, count int) bool {
 
 // checkBranchElement checks the element at offset and the page that it refers to.
 func (b *boltFile) checkBranchElement(page []byte, offset int, order *keyOrder) error {
-	pos, klen := uint64(nativeEndian.Uint32(page[offset:])), uint64(nativeEndian.Uint32(page[offset+4:]))
+	pos := uint64(nativeEndian.Uint32(page[offset:]))
+	klen := uint64(nativeEndian.Uint32(page[offset+4:]))
 	key, err := cut(page, uint64(offset)+pos, klen)
 	if err != nil {
 		return err
@@ -317,8 +319,10 @@ func (b *boltFile) checkBranchElement(page []byte, offset int, order *keyOrder) 
 
 // checkLeafElement checks the element at offset and, if it is a bucket, its contents.
 func (b *boltFile) checkLeafElement(page []byte, offset int, order *keyOrder) error {
-	flags, pos := nativeEndian.Uint32(page[offset:]), uint64(nativeEndian.Uint32(page[offset+4:]))
-	klen, vlen := uint64(nativeEndian.Uint32(page[offset+8:])), uint64(nativeEndian.Uint32(page[offset+12:]))
+	flags := nativeEndian.Uint32(page[offset:])
+	pos := uint64(nativeEndian.Uint32(page[offset+4:]))
+	klen := uint64(nativeEndian.Uint32(page[offset+8:]))
+	vlen := uint64(nativeEndian.Uint32(page[offset+12:]))
 	kv, err := cut(page, uint64(offset)+pos, klen+vlen)
 	if err != nil {
 		return err

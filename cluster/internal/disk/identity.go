@@ -204,7 +204,8 @@ func (i *IdentityFile) SetCluster(cluster string) error {
 		if id.ClusterID != "" && id.ClusterID != cluster {
 			return fmt.Errorf("the data dir belongs to cluster %s, its log to cluster %s: %w", id.ClusterID, cluster, ErrForeignDir)
 		}
-		id.ClusterID, id.Joining = cluster, ""
+		id.ClusterID = cluster
+		id.Joining = ""
 		return nil
 	})
 }

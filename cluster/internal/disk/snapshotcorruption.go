@@ -45,7 +45,8 @@ func (s *Snapshots) noteCorruption(id string, corruption *CorruptError) error {
 		return corruption
 	}
 	s.mu.Lock()
-	s.corruptID, s.corrupt = id, corruption
+	s.corruptID = id
+	s.corrupt = corruption
 	s.mu.Unlock()
 	if s.disk.raft.Load() != nil {
 		s.disk.opts.OnCorruption(corruption)

@@ -98,7 +98,8 @@ func (t *Transport) checkLeader(closedAt time.Time) (delay time.Duration) {
 	// old address.
 	addr, id := t.raft.LeaderWithID()
 	contact := t.raft.LastContact()
-	silence, sinceClose := time.Since(contact), time.Since(closedAt)
+	silence := time.Since(contact)
+	sinceClose := time.Since(closedAt)
 
 	if silence < probeAfter && sinceClose >= probeAfter {
 		return probeAfter - silence

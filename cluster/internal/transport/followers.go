@@ -121,7 +121,8 @@ func (f *Followers) noteContact(id raft.ServerID, lastIndex uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	r := f.getLocked(id)
-	r.lastContact, r.lastIndex = time.Now(), lastIndex
+	r.lastContact = time.Now()
+	r.lastIndex = lastIndex
 }
 
 // IsAhead reports whether follower a has a longer log than follower b. If the logs are equally long, it
@@ -138,7 +139,8 @@ func (f *Followers) Reset(members []raft.Server) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, r := range f.byID {
-		r.lastContact, r.lastIndex = time.Time{}, 0
+		r.lastContact = time.Time{}
+		r.lastIndex = 0
 	}
 	for _, m := range members {
 		f.getLocked(m.ID).lastContact = time.Now()
@@ -163,7 +165,8 @@ func (f *Followers) sendSnapshot(id raft.ServerID, index uint64) (done func(erro
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	r := f.getLocked(id)
-	r.snapshotIndex, r.isLoading = index, true
+	r.snapshotIndex = index
+	r.isLoading = true
 	return func(err error) {
 		if err == nil {
 			f.noteContact(id, index)

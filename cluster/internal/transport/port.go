@@ -108,7 +108,8 @@ func listen(cfg Options, lineage func() Lineage) (*port, error) {
 	}
 
 	addr := address(p.advertised)
-	p.raft, p.node = newVirtualListener(addr), newVirtualListener(addr)
+	p.raft = newVirtualListener(addr)
+	p.node = newVirtualListener(addr)
 	go p.accept()
 	return p, nil
 }
@@ -163,7 +164,8 @@ func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
 		return nil, err
 	}
 
-	listener, response := p.node, helloAccepted
+	listener := p.node
+	response := helloAccepted
 	switch kind[0] {
 	case connNode:
 		// Skip the lineage check, because nodes also use the node service to join a cluster. The service

@@ -65,7 +65,8 @@ func splitAppend(r raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesReques
 				continue
 			}
 
-			part, last := r, r.Entries[n-1]
+			part := r
+			last := r.Entries[n-1]
 			part.Entries = r.Entries[:n]
 			// A request must not commit entries beyond its own (see capCommitIndex).
 			part.LeaderCommitIndex = min(r.LeaderCommitIndex, last.Index)

@@ -67,7 +67,9 @@ func Clock(now func() int64) func() int64 {
 //   - "leap" is added to both clocks at the same moment.
 //   - "leap-repair" is added to the wall clock.
 func Slew(read func() (wall, mono int64)) func() (wall, mono int64) {
-	slew, leap, repair := &clockOffset{file: "mono"}, &clockOffset{file: "leap"}, &clockOffset{file: "leap-repair"}
+	slew := &clockOffset{file: "mono"}
+	leap := &clockOffset{file: "leap"}
+	repair := &clockOffset{file: "leap-repair"}
 	return func() (int64, int64) {
 		wall, mono := read()
 		both := leap.at(wall)

@@ -53,9 +53,11 @@ func (s setup) usesRaft() bool { return len(s.databases) == 0 }
 func (s setup) available() (_ setup, missing error) {
 	switch {
 	case canCut(s) && canUnshare() != nil:
-		s.cut, missing = false, canUnshare()
+		s.cut = false
+		missing = canUnshare()
 	case hasDisks(s) && canMount() != nil:
-		s.disk, missing = 0, canMount()
+		s.disk = 0
+		missing = canMount()
 	}
 	return s, missing
 }

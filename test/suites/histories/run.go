@@ -370,7 +370,8 @@ func (r *run) resolve(ctx context.Context, c *client) error {
 // readHistory returns n's revisions from the schema write up to the given token.
 func (r *run) readHistory(ctx context.Context, n *node, end token) ([]revision, error) {
 	f := &watchedChanges{name: "account of " + n.name(), first: r.base.rev}
-	c, from := r.newClient(), r.base
+	c := r.newClient()
+	from := r.base
 	err := retryUntil(ctx, func() error { return c.stream(ctx, n, &from, f, end.rev) })
 	return f.revisions, err
 }

@@ -98,7 +98,9 @@ func create(t tuple.Tuple) *pb.Update {
 }
 
 func remove(t tuple.Tuple) *pb.Update {
-	t.Caveat, t.Context, t.ExpireTime = "", "", tuple.Expiry{}
+	t.Caveat = ""
+	t.Context = ""
+	t.ExpireTime = tuple.Expiry{}
 	return &pb.Update{Operation: pb.Update_OPERATION_DELETE, Tuple: tuplepb.Tuple(t)}
 }
 

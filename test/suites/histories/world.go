@@ -152,7 +152,8 @@ func randomQuery(r *rand.Rand) graph.Query {
 	case 0:
 		q.Object = tuple.Object{Type: "folder", ID: fmt.Sprint("f", r.IntN(folders))}
 	case 1:
-		q.Object, q.Permission = tuple.Object{Type: "group", ID: fmt.Sprint("g", r.IntN(groups))}, "member"
+		q.Object = tuple.Object{Type: "group", ID: fmt.Sprint("g", r.IntN(groups))}
+		q.Permission = "member"
 	}
 	return q
 }

@@ -47,7 +47,8 @@ func (d *Direct) SetTime(now int64) { d.now = now }
 
 // apply applies c to the store and returns the new revision as a position.
 func (d *Direct) apply(c store.Command) (string, error) {
-	c.Tenant, c.Time = tenant, d.now
+	c.Tenant = tenant
+	c.Time = d.now
 	rev := d.store.Revision() + 1
 	e := store.Entry{Commands: []store.Command{c}}
 	if err := c.Validate(); err != nil {

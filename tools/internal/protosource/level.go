@@ -82,7 +82,8 @@ func (api API) raise(name string) error {
 }
 
 func (api API) raiseMember(scope string, m *Member) error {
-	b, marker := api[scope], Marker(m.Comment)
+	b := api[scope]
+	marker := Marker(m.Comment)
 	switch {
 	case b.Level == Internal && marker != "":
 		return fmt.Errorf("%s.%s is internal: remove the stability from its comment", scope, m.Name)

@@ -74,7 +74,9 @@ func (api API) parseFile(file, text string) error {
 			continue
 		}
 
-		block, method, field := blockLine.FindStringSubmatch(line), methodLine.FindStringSubmatch(line), fieldLine.FindStringSubmatch(line)
+		block := blockLine.FindStringSubmatch(line)
+		method := methodLine.FindStringSubmatch(line)
+		field := fieldLine.FindStringSubmatch(line)
 		switch {
 		case otherLine.MatchString(line):
 		case block != nil && block[1] == "oneof":

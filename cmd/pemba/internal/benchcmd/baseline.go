@@ -64,7 +64,9 @@ func baselineStatus(r *bench.Report) error {
 // inconclusiveReason explains why the comparison with the baseline cannot rule out a regression. It returns
 // "" if the comparison is conclusive.
 func inconclusiveReason(r *bench.Report) string {
-	unknown, noisy, stalled := findChange(r, bench.NoiseUnknown), findChange(r, bench.TooNoisy), findChange(r, bench.Stalled)
+	unknown := findChange(r, bench.NoiseUnknown)
+	noisy := findChange(r, bench.TooNoisy)
+	stalled := findChange(r, bench.Stalled)
 	switch {
 	case len(r.ChangedConditions) > 0:
 		return "the runs differ in " + r.ChangedConditions[0]

@@ -90,7 +90,8 @@ func linear(label string) chart.Axis { return chart.Axis{Label: label, IsLinear:
 
 // latencyAgainstRate plots the p50 and the p99 of each series against its rate.
 func latencyAgainstRate(all []bench.Series) chart.Chart {
-	p50, p99 := chart.Line{Name: "half of the requests (p50)"}, chart.Line{Name: "99 in 100 (p99)"}
+	p50 := chart.Line{Name: "half of the requests (p50)"}
+	p99 := chart.Line{Name: "99 in 100 (p99)"}
 	for _, s := range all {
 		p50.Points = append(p50.Points, [2]float64{s.PerSecond, s.P50 / 1000})
 		p99.Points = append(p99.Points, [2]float64{s.PerSecond, s.P99 / 1000})
@@ -129,7 +130,8 @@ func capacityFigure(capacity *bench.Capacity) figure {
 // timeFigures plots the rate and the latency of s over time, with its rounds placed one after another.
 // killedAt is the time in seconds at which the leader was killed, or 0 if it was not.
 func timeFigures(s *bench.Series, killedAt float64) (rate, latency figure) {
-	completed, slowest := chart.Line{Name: "answers"}, chart.Line{Name: "slowest answer"}
+	completed := chart.Line{Name: "answers"}
+	slowest := chart.Line{Name: "slowest answer"}
 	start := 0.0
 	for _, r := range s.Rounds {
 		// The rounds are drawn side by side. Merge adjacent intervals, so that the number of points does not

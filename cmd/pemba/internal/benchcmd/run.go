@@ -148,7 +148,8 @@ func (b *benchRun) dial() error {
 	if err != nil {
 		return err
 	}
-	b.addrs, b.dialOptions = servers.Addrs, servers.Options
+	b.addrs = servers.Addrs
+	b.dialOptions = servers.Options
 
 	for n := range b.options.connectionsPerAddress() * len(b.addrs) {
 		i := n % len(b.addrs)
@@ -241,7 +242,8 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 		if err != nil {
 			return nil, err
 		}
-		report.SampleWarnings, report.WriteRelation = b.sampleWarnings, options.writeRelation
+		report.SampleWarnings = b.sampleWarnings
+		report.WriteRelation = options.writeRelation
 	}
 	if options.loadOnly {
 		return report, nil
@@ -271,7 +273,8 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 		err = errors.New("interrupted")
 	}
 	if err != nil {
-		report.Partial, report.StopReason = true, cli.HideKnownSecrets(cli.FormatError(err))
+		report.Partial = true
+		report.StopReason = cli.HideKnownSecrets(cli.FormatError(err))
 	}
 	report.Summary = summary(report)
 	return report, err

@@ -342,7 +342,8 @@ func (t *trialRun) run(ctx context.Context, queries []trial.Query) {
 // announce prints a description and a time estimate for the next step of the trial, which has n queries. If
 // isStopped is true, the trial is ending, and the step may have time for only some of the queries.
 func (t *trialRun) announce(step trial.Step, n int, isStopped bool) {
-	o, w := t.options, t.env.Err
+	o := t.options
+	w := t.env.Err
 	amount := numfmt.Thousands(n)
 	if reach := o.rate * trial.GracePeriod.Seconds(); isStopped && step != trial.ConfirmingLists && float64(n) > reach {
 		n = int(reach)

@@ -101,7 +101,8 @@ func (e *RemoteError) withDetails(text string) string {
 				field = v.GetField()
 			}
 		case *errdetails.ErrorInfo:
-			value, fix = d.GetMetadata()["value"], d.GetMetadata()["fix"]
+			value = d.GetMetadata()["value"]
+			fix = d.GetMetadata()["fix"]
 		}
 	}
 	if fix != "" {

@@ -71,7 +71,8 @@ func (b *ByteSize) String() string {
 func (b *ByteSize) Type() string { return "SIZE" }
 
 func (b *ByteSize) Set(s string) error {
-	number, unit := strings.TrimSpace(s), 1.0
+	number := strings.TrimSpace(s)
+	unit := 1.0
 	for _, u := range byteUnits {
 		if rest, ok := strings.CutSuffix(number, u.suffix); ok {
 			number = strings.TrimSpace(rest)

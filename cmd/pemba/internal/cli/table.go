@@ -83,7 +83,8 @@ func (t *Table) Print(w io.Writer) error {
 	columns := terminalWidth(w)
 	isTerminal := columns > 0
 	if isTerminal {
-		g.limit, g.measure = columns, displayWidth
+		g.limit = columns
+		g.measure = displayWidth
 	}
 	parts := g.split(t.Keys)
 	if isTerminal && slices.ContainsFunc(parts, grid.needsRecords) {
@@ -118,7 +119,8 @@ func (t *Table) Print(w io.Writer) error {
 
 // cells returns the header and the rows with every cell escaped. Short rows are padded with empty cells.
 func (t *Table) cells(escape func(string) string) [][]Text {
-	rows, columns := t.rows, 0
+	rows := t.rows
+	columns := 0
 	if len(t.Header) > 0 {
 		var header []Text
 		for _, name := range t.Header {
@@ -308,13 +310,19 @@ func (g grid) paragraph(row []Text) []Text {
 func (g grid) wrap(text Text, first, rest int) (lines []Text) {
 	// The current line is text[start:end]. The variables offset and used hold the next word's byte offset and
 	// screen column.
-	start, end, offset, used, limit := 0, 0, 0, 0, first
+	start := 0
+	end := 0
+	offset := 0
+	used := 0
+	limit := first
 	for word := range strings.SplitSeq(text.String(), " ") {
 		size := g.measure(word)
 		if word != "" {
 			if end > start && used+size > limit {
 				lines = append(lines, text.slice(start, end))
-				start, used, limit = offset, 0, rest
+				start = offset
+				used = 0
+				limit = rest
 			}
 			end = offset + len(word)
 		}

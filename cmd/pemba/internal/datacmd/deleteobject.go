@@ -62,7 +62,8 @@ func (d *objectDeletion) wrapError(cmd *cobra.Command, s *cli.Servers, object tu
 	if !ok || e.Metadata["start_token"] == "" {
 		return wrapped
 	}
-	from, to := e.Metadata["start_token"], cmp.Or(e.Metadata["end_token"], bulk.Now)
+	from := e.Metadata["start_token"]
+	to := cmp.Or(e.Metadata["end_token"], bulk.Now)
 	// A deletion without an end token has stopped midway. Unlike a rejected one, it may have deleted the object's own tuples.
 	return &cli.HintError{Err: wrapped, Hint: undoDeletionHint(d.env, cmd, object, from, to, to == bulk.Now)}
 }
@@ -81,7 +82,8 @@ func undoDeletionHint(env *cli.Env, cmd *cobra.Command, object tuple.Object, fro
 }
 
 func (d *objectDeletion) printJSON(result client.DeleteObjectResult) error {
-	deleted, kept := []string{}, []map[string]string{}
+	deleted := []string{}
+	kept := []map[string]string{}
 	for _, t := range result.DeletedTuples {
 		deleted = append(deleted, t.String())
 	}

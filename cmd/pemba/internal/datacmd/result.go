@@ -76,10 +76,12 @@ func inputsOf(batch []bulk.Update) []cli.Input {
 // tuples were written before the failure, and whether the outcome of the last batch is unknown. op selects
 // the wording, such as "written" or "deleted".
 func wrapWriteError(s *cli.Servers, err error, op bulk.Op, written uint64) error {
-	participle, advice := "written", "writing it again is safe"
+	participle := "written"
+	advice := "writing it again is safe"
 	switch op {
 	case bulk.OpDelete:
-		participle, advice = "deleted", "deleting it again is safe"
+		participle = "deleted"
+		advice = "deleting it again is safe"
 	case bulk.OpCreate:
 		advice = "writing it again without --create is safe"
 	}

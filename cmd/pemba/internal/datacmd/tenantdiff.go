@@ -79,12 +79,17 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 // print prints one difference. With --only, it prints just the tuple, and only for the selected kind of
 // difference.
 func (d *tenantDiff) print(out *cli.Buffer, difference migrate.Difference) error {
-	kind, style, shown := changedTuple, cli.Caution, difference.Old
+	kind := changedTuple
+	style := cli.Caution
+	shown := difference.Old
 	switch {
 	case difference.New == nil:
-		kind, style = deletedTuple, cli.Bad
+		kind = deletedTuple
+		style = cli.Bad
 	case difference.Old == nil:
-		kind, style, shown = addedTuple, cli.Good, difference.New
+		kind = addedTuple
+		style = cli.Good
+		shown = difference.New
 	}
 	if d.onlyKind == kind {
 		return printTuple(d.env.IO, out.Writer, *shown)

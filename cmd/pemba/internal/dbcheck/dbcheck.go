@@ -208,7 +208,8 @@ func (c *checker) checkStandbys(ctx context.Context) error {
 	for _, warning := range standbys.Warnings() {
 		c.report(Warning, "%s", warning)
 	}
-	names, connected := standbys.Setting, standbys.Synchronous()
+	names := standbys.Setting
+	connected := standbys.Synchronous()
 	limited, cancel := context.WithTimeout(ctx, commitTimeout)
 	defer cancel()
 	began := time.Now()

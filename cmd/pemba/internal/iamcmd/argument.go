@@ -71,7 +71,8 @@ type arguments []argument
 // check for the number of arguments.
 func (list arguments) declare(cmd *cobra.Command) {
 	var synopsis, closing string
-	required, isOpen := 0, false
+	required := 0
+	isOpen := false
 	for _, a := range list {
 		synopsis += " "
 		if a.isOptional {

@@ -34,7 +34,10 @@ func newFederationListCommand(env *cli.Env) *cobra.Command {
 func printFederation(ctx context.Context, stdio *cli.IO, s *cli.Servers, f *samlpb.Federation) error {
 	// Hide the SAML settings. They have no effect, and could be confused with the identity provider's
 	// settings.
-	f.Issuer, f.SsoUrl, f.SsoBinding, f.SecuritySettings = "", "", 0, nil
+	f.Issuer = ""
+	f.SsoUrl = ""
+	f.SsoBinding = 0
+	f.SecuritySettings = nil
 	provider, err := providerOf(ctx, s, &iamv1.GetIdentityProviderRequest{FederationId: f.GetId()})
 	switch {
 	case hasNoProvider(err):

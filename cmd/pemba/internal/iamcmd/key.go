@@ -105,11 +105,14 @@ func keyCells(key storedKey) []string {
 	var typ, details string
 	switch k := key.(type) {
 	case *iampb.Key:
-		typ, details = authorizedKey, k.GetKeyAlgorithm().String()
+		typ = authorizedKey
+		details = k.GetKeyAlgorithm().String()
 	case *iampb.ApiKey:
-		typ, details = apiKey, k.GetMaskedSecret()
+		typ = apiKey
+		details = k.GetMaskedSecret()
 	case *awspb.AccessKey:
-		typ, details = staticKey, k.GetKeyId()
+		typ = staticKey
+		details = k.GetKeyId()
 	}
 	return []string{key.GetId(), typ, timeText(key.GetCreatedAt()), cmp.Or(timeText(key.GetLastUsedAt()), "never"), details, key.GetDescription()}
 }

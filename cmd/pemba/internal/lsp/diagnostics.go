@@ -29,7 +29,8 @@ var warningText = regexp.MustCompile(`(?s)^warning: (.*) \(([a-z-]+)\)$`)
 func (f finding) diagnostic() protocol.Diagnostic {
 	d := protocol.Diagnostic{Range: f.at.Range, Severity: f.severity, Source: protocol.NewOptional("pemba"), Message: protocol.String(f.message)}
 	if m := warningText.FindStringSubmatch(f.message); m != nil {
-		d.Message, d.Code = protocol.String(m[1]), protocol.String(m[2])
+		d.Message = protocol.String(m[1])
+		d.Code = protocol.String(m[2])
 	}
 	if f.cause.URI != "" {
 		d.RelatedInformation = []protocol.DiagnosticRelatedInformation{{Location: f.cause, Message: "the error is here"}}

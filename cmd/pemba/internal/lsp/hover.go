@@ -77,7 +77,8 @@ func (s *symbol) documentation() string {
 	for _, comment := range s.doc {
 		marker := "/"
 		if body, isBlock := strings.CutPrefix(comment, "/*"); isBlock {
-			comment, marker = strings.TrimSuffix(body, "*/"), "*"
+			comment = strings.TrimSuffix(body, "*/")
+			marker = "*"
 		}
 		for line := range strings.Lines(comment) {
 			if !strings.Contains(line, "ignore-warning:") {

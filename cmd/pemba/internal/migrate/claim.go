@@ -66,7 +66,8 @@ type tenantState struct {
 // inspect reads the state of the target tenant. It returns a *ConflictError if the migration must not write
 // to the tenant. It may be called concurrently with other methods of m.
 func (m *tenantMigration) inspect(ctx context.Context) (tenantState, error) {
-	g, hasClaimed := m.migration, m.hasClaimed.Load()
+	g := m.migration
+	hasClaimed := m.hasClaimed.Load()
 	reply, err := migrationService(g.client).GetMigration(ctx, &internalpb.GetMigrationRequest{Tenant: m.tenant})
 	stored := claim(reply.GetRunId())
 	switch reason := client.ReasonOf(err); {
@@ -122,7 +123,8 @@ func (m *tenantMigration) write(ctx context.Context, r *internalpb.WriteMigratio
 // send attaches m's tenant and claim to r and sends it. If the write fails because of a conflict, send
 // returns a *ConflictError.
 func (m *tenantMigration) send(ctx context.Context, r *internalpb.WriteMigrationRequest) error {
-	r.Tenant, r.RunId = m.tenant, string(m.claim)
+	r.Tenant = m.tenant
+	r.RunId = string(m.claim)
 	_, err := migrationService(m.migration.client).WriteMigration(ctx, r)
 	if err != nil && !client.IsTemporary(err) {
 		if _, conflict := m.inspect(ctx); conflictOf(conflict) != 0 {

@@ -107,7 +107,8 @@ func (f *followers) adjust(ctx context.Context) {
 			continue
 		}
 		ctx, stop := context.WithCancel(ctx)
-		f.running[m], f.copying[m] = stop, true
+		f.running[m] = stop
+		f.copying[m] = true
 		go func() {
 			defer stop()
 			m.result.Err = f.migration.noteConflict(f.copyAndFollow(ctx, m))

@@ -101,7 +101,8 @@ func (g *migration) discover(ctx context.Context) error {
 
 	// A source ID depends on the server's address, which may have changed since an earlier run. Recover the
 	// old IDs from the tenants that were copied from this server's current stores.
-	isOurs, others := map[string]bool{g.server.id: true}, map[string]string{}
+	isOurs := map[string]bool{g.server.id: true}
+	others := map[string]string{}
 	for tenant, err := range g.client.ListTenants(ctx) {
 		if err != nil {
 			return err
@@ -149,7 +150,8 @@ func (g *migration) refresh(ctx context.Context) error {
 	}
 
 	moves := g.sortedTenants()
-	states, errs := make([]tenantState, len(moves)), make([]error, len(moves))
+	states := make([]tenantState, len(moves))
+	errs := make([]error, len(moves))
 	g.inParallel(len(moves), func(i int) { states[i], errs[i] = moves[i].inspect(ctx) })
 	var verifiedThrough string
 	for i, state := range states {

@@ -58,7 +58,8 @@ type openFGAClient struct {
 // now returns a lower and an upper bound for the source server's current time. The last Date header is not
 // reliable by itself, because a gateway may have set it. The bounds therefore cover the local clock too.
 func (c *openFGAClient) now() (earliest, latest time.Time) {
-	now, offset := time.Now(), time.Duration(c.clockOffset.Load())
+	now := time.Now()
+	offset := time.Duration(c.clockOffset.Load())
 	// Add a second, because the Date header is truncated to whole seconds.
 	return now.Add(min(offset, 0)), now.Add(max(offset+time.Second, 0))
 }
@@ -243,7 +244,8 @@ func (c *openFGAClient) current(ctx context.Context, store string, key *fga.Tupl
 // changes returns the next page of an OpenFGA store's change log. Without a continuation token, it reads from
 // the given start time. OpenFGA before 1.8 ignores the start time, so the page may begin earlier.
 func (c *openFGAClient) changes(ctx context.Context, store, token string, start time.Time) (*fga.ReadChangesResponse, error) {
-	page, path := &fga.ReadChangesResponse{}, pagePath("/stores/"+store+"/changes", token)
+	page := &fga.ReadChangesResponse{}
+	path := pagePath("/stores/"+store+"/changes", token)
 	var since string
 	if token == "" {
 		since = "&start_time=" + url.QueryEscape(start.UTC().Format(time.RFC3339))

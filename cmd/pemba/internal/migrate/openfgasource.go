@@ -59,7 +59,8 @@ func (s *openFGASource) mark(ctx context.Context) (err error) {
 	now, _ := s.client.now()
 	s.log = newChangeLog(s.client, s.store.GetId(), now.Add(-lookback).Truncate(time.Second))
 	err = s.log.catchUp(ctx, func([]*fga.TupleChange) error { return nil })
-	s.markedCount, s.markTime = s.log.count, time.Since(start)
+	s.markedCount = s.log.count
+	s.markTime = time.Since(start)
 	return err
 }
 
@@ -203,7 +204,8 @@ func (s *openFGASource) watch(ctx context.Context, visit func(change) error) err
 		case isBehind && !wasBehind:
 			s.reporter.Warning(fmt.Sprintf("tenant %s is more than a minute behind the source; the final comparison will catch up", s.store.GetId()))
 		}
-		isDisconnected, wasBehind = err != nil, isBehind
+		isDisconnected = err != nil
+		wasBehind = isBehind
 
 		if (isDisconnected || isAtEnd) && !wait.Sleep(ctx, pollInterval+time.Duration(s.client.storeCount.Load())*pollDelayPerStore) {
 			return ctx.Err()

@@ -50,7 +50,8 @@ func (c *counters) report(ctx context.Context, reporter Reporter) {
 		p := Progress{Pending: c.pending.Load(), TuplesRead: c.tuplesRead.Load(), ChangesRead: c.changesRead.Load(), Written: c.written.Load()}
 		if !c.isFollowing.Load() || (p != last && time.Since(lastAt) >= followProgressInterval) {
 			reporter.Progress(p)
-			last, lastAt = p, time.Now()
+			last = p
+			lastAt = time.Now()
 		}
 	}
 }

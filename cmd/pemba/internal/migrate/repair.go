@@ -53,7 +53,8 @@ func (m *tenantMigration) repair(ctx context.Context, state *snapshot, c compari
 // there is no such order, writeUpdates calls Reporter.Unsafe and proceeds, since the source has already made
 // the changes.
 func (m *tenantMigration) writeUpdates(ctx context.Context, updates []bulk.Update) error {
-	g, config := m.migration, bulk.Config{Tenant: m.tenant, AllowOlderModels: true, AllowEpochExpiry: true}
+	g := m.migration
+	config := bulk.Config{Tenant: m.tenant, AllowOlderModels: true, AllowEpochExpiry: true}
 	plan, err := bulk.NewPlan(ctx, g.client, bulk.Updates(updates...), config)
 	if isRejection(err) {
 		// The server cannot plan a safe order if a tuple is not allowed by any model. Such tuples must still

@@ -72,7 +72,8 @@ func isUnstorable(err error) bool { return errors.As(err, new(unstorableError)) 
 
 // spool reads all tuples into a snapshot, which stores them in memory or in a temporary file.
 func spool(ctx context.Context, tuples iter.Seq2[tuple.Tuple, error]) (*snapshot, error) {
-	s, start := &snapshot{}, time.Now()
+	s := &snapshot{}
+	start := time.Now()
 	r, w := io.Pipe()
 	done := make(chan struct{})
 	go func() {
@@ -87,7 +88,8 @@ func spool(ctx context.Context, tuples iter.Seq2[tuple.Tuple, error]) (*snapshot
 		return nil, err
 	}
 
-	s.close, s.readTime = release, time.Since(start)
+	s.close = release
+	s.readTime = time.Since(start)
 	s.tuples = func(yield func(tuple.Tuple, error) bool) {
 		decoder := gob.NewDecoder(io.NewSectionReader(data, 0, data.Size()))
 		for {

@@ -137,7 +137,8 @@ func (s *spiceDBSource) hasChanged(ctx context.Context, copied iter.Seq2[tuple.T
 	}
 
 	watchCtx, stopWatch := context.WithCancel(ctx)
-	watched, start := make(chan error), time.Now()
+	watched := make(chan error)
+	start := time.Now()
 	deleted := map[tuple.Key]bool{}
 	go func() {
 		watched <- s.watch(watchCtx, func(c change) error {

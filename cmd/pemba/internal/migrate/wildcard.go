@@ -32,7 +32,8 @@ func wildcardDifferences(s *schema.Schema) map[wildcardShape]error {
 			}
 		}
 	}
-	dependencies, differences := schema.NewDependencies(s), map[wildcardShape]error{}
+	dependencies := schema.NewDependencies(s)
+	differences := map[wildcardShape]error{}
 	for _, w := range wildcards {
 		effect := "may lose access"
 		if dependencies.Polarity(w.objectType, w.relation)&schema.Denies != 0 {

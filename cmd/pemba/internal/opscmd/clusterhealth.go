@@ -44,7 +44,8 @@ func (c healthCriteria) failures(r *pb.GetStatusResponse) []string {
 // are none.
 func (c healthCriteria) obstacles(r *pb.GetStatusResponse) []string {
 	obstacles := c.problemNames(r, (*pb.Problem).GetBlocksRestarts)
-	what, count := "voters", 0
+	what := "voters"
+	count := 0
 	if usesDatabase(r) {
 		what = "nodes"
 	}

@@ -65,7 +65,8 @@ The command and its routes file are beta, and may change in a minor release.`,
 	flags.BoolVar(&auth.dryRun, "dry-run", false, "print the route and the check for METHOD and URL without a server; exit with code 1 if the request is rejected")
 
 	timeout := flags.Lookup("timeout")
-	timeout.DefValue, timeout.Usage = defaultTimeout.String(), "respond with 503 if a decision takes longer [$PEMBA_TIMEOUT]"
+	timeout.DefValue = defaultTimeout.String()
+	timeout.Usage = "respond with 503 if a decision takes longer [$PEMBA_TIMEOUT]"
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		switch {
@@ -154,7 +155,8 @@ func (f *forwardAuthCommand) printRoute(method, url string) error {
 	switch {
 	case err != nil:
 		result = map[string]string{"state": "rejected", "message": err.Error()}
-		text, status = "rejected: "+err.Error(), cli.ExitStatus(cli.ExitNo)
+		text = "rejected: " + err.Error()
+		status = cli.ExitStatus(cli.ExitNo)
 	case route.Public:
 		result = map[string]string{"state": "public", "route": route.Match}
 		text = fmt.Sprintf("route: %s\ncheck: none, the route is public", route.Match)

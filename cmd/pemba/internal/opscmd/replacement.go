@@ -63,7 +63,8 @@ func withReplacementSteps(err error, c *server.Config) error {
 	if current, err := user.Current(); err == nil {
 		owner = current.Username
 	}
-	steps, join := memberSteps, ""
+	steps := memberSteps
+	join := ""
 	switch {
 	case c.Cluster.RaftAddr == "":
 		steps = singleNodeSteps

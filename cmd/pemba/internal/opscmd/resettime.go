@@ -78,7 +78,8 @@ func resetTime(ctx context.Context, stdio *cli.IO, s *cli.Servers, o resetTimeOp
 // printTimeReset prints what resetting the cluster's time would do, including which expired items would
 // become valid again.
 func printTimeReset(w io.Writer, plan *pb.ResetTimeResponse) {
-	now, ahead := plan.GetDecisionTime().AsTime(), plan.GetWatermarkOffset().AsDuration()
+	now := plan.GetDecisionTime().AsTime()
+	ahead := plan.GetWatermarkOffset().AsDuration()
 	if ahead == 0 {
 		fmt.Fprintln(w, "the watermark is not ahead of the clocks, so there is nothing to reset")
 		return

@@ -94,7 +94,9 @@ func listObjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	if err != nil {
 		return err
 	}
-	r.Type, r.Permission, r.Subject = args[0], args[1], subject
+	r.Type = args[0]
+	r.Permission = args[1]
+	r.Subject = subject
 	l := &list{env: env, onlyCounts: o.count, name: func(id string) string { return r.Type + ":" + id }}
 	return l.printAll(s, client.InternalOf(s.Client).ListObjects(ctx, r, &l.page))
 }

@@ -43,7 +43,9 @@ type listSummary struct {
 // not be evaluated.
 func (l *list) printAll(s *cli.Servers, results iter.Seq2[client.ListResult, error]) error {
 	out := cli.NewBuffer(l.env.Data())
-	count, excluded, unusual := 0, 0, map[string]int{}
+	count := 0
+	excluded := 0
+	unusual := map[string]int{}
 	var status error
 	for r, err := range results {
 		if err != nil {

@@ -171,8 +171,10 @@ func (r *reviewCommand) fetch(ctx context.Context, s *cli.Servers, args []string
 	if err != nil {
 		return nil, err
 	}
-	r.request.Tenant, r.request.Consistency = r.env.Tenant, cmp.Or(consistency, cli.Latest())
-	r.request.Csv, r.request.IncludeAuthors = true, !r.isSummary && (r.hasPaths || r.isCSV || r.env.JSON || r.baseline != "" || r.filter != "")
+	r.request.Tenant = r.env.Tenant
+	r.request.Consistency = cmp.Or(consistency, cli.Latest())
+	r.request.Csv = true
+	r.request.IncludeAuthors = !r.isSummary && (r.hasPaths || r.isCSV || r.env.JSON || r.baseline != "" || r.filter != "")
 	reply := &pb.ReviewResponse{}
 	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.Review, &r.request, func(part *pb.ReviewResponse) { proto.Merge(reply, part) })
 	return reply, err
@@ -348,7 +350,8 @@ func printSummary(w io.Writer, scope pb.ReviewResponse_TargetKind, lines []*pb.R
 		}
 		cli.Println(w, cli.Heading.Text(heading))
 
-		n, indirect := 0, 0
+		n := 0
+		indirect := 0
 		for ; n < len(lines) && lines[n].GetPermission() == lines[0].GetPermission() && lines[n].GetType() == lines[0].GetType(); n++ {
 			mark := cli.Caution.Text("!")
 			switch lines[n].GetKind() {

@@ -45,7 +45,8 @@ func newReviewTables(records []review.Record, filter string) (tables []*reviewTa
 		t := byType[typ]
 		if t == nil {
 			t = &reviewTable{objectType: typ, byPair: map[accessPair]*reviewLine{}}
-			byType[typ], tables = t, append(tables, t)
+			byType[typ] = t
+			tables = append(tables, t)
 		}
 		if !slices.Contains(t.permissions, r.Permission) {
 			t.permissions = append(t.permissions, r.Permission)

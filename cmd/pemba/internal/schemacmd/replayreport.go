@@ -146,7 +146,8 @@ func (r *replayReport) section(total int, noun, predicate string, selects func(*
 			continue
 		}
 		changed += g.Count
-		before, reason := fmt.Sprintf("%s: %d %s", g.Permission, g.Count, g.Before), ""
+		before := fmt.Sprintf("%s: %d %s", g.Permission, g.Count, g.Before)
+		reason := ""
 		if g.Caller != "" {
 			before = g.Caller + ", " + before
 		}

@@ -127,7 +127,8 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 		return err
 	}
 	request := cli.DiffRequest(env.Tenant, file, consistency)
-	request.IncludeImpact, request.PrivatePermission = options.wantsImpact(), options.private
+	request.IncludeImpact = options.wantsImpact()
+	request.PrivatePermission = options.private
 	if options.impactTime != 0 {
 		request.ImpactTimeout = durationpb.New(options.impactTime)
 		// The client divides its timeout among the servers. Extend it so that each server's share is long

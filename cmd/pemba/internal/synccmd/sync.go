@@ -56,12 +56,14 @@ Runs with --tuples-file appear under a name that begins with "list-".`,
 }
 
 func printSync(stdio *cli.IO, s syncclient.Sync) error {
-	state, age := "current", s.Age.Round(time.Second).String()
+	state := "current"
+	age := s.Age.Round(time.Second).String()
 	switch {
 	case s.IsReleased:
 		state = "released"
 	case len(s.Shapes) == 0:
-		state, age = "idle", "-"
+		state = "idle"
+		age = "-"
 	case s.IsLagging:
 		state = "lagging"
 	case len(s.Faults) > 0:

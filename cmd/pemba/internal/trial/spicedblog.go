@@ -56,7 +56,8 @@ func parseSpiceDBLine(line []byte) (queries []Query, err error) {
 		line = colorCode.ReplaceAll(line, nil)
 	}
 
-	method, content := spiceDBMethod.FindSubmatch(line), spiceDBContent.FindIndex(line)
+	method := spiceDBMethod.FindSubmatch(line)
+	content := spiceDBContent.FindIndex(line)
 	if method == nil || content == nil {
 		return nil, skipUnreadable
 	}
