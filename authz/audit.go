@@ -270,26 +270,34 @@ func (tn *Tenant) addOrigins(ctx context.Context, v store.View, t *task, e *Expl
 	e.Origins = map[tuple.Key]*audit.Record{}
 	e.Why.Written = map[tuple.Key]string{}
 	for i, r := range records {
-		text := "at an unknown time"
-		switch {
-		case r != nil && r.Caller != "":
-			text = fmt.Sprintf("at %s by %s", r.Time.Format(time.RFC3339), r.Caller)
-		case r != nil:
-			text = "at " + r.Time.Format(time.RFC3339)
-		case !since.IsZero():
-			text = "before " + since.Format(time.RFC3339)
-		}
-		if r != nil && len(r.Checks) > 0 {
-			text += ", authorized by " + strings.Join(r.Checks, " and ")
-		}
-		if r != nil && r.Reason != "" {
-			text += fmt.Sprintf(", reason %q", r.Reason)
-		}
 		key := tuples[i].Key()
 		e.Origins[key] = r
-		e.Why.Written[key] = text
+		e.Why.Written[key] = describeOrigin(r, since)
 	}
 	return nil
+}
+
+// describeOrigin says when a tuple was written, by whom and why. r is the record of the write, or nil if none
+// was found. In that case, the tuple is older than since, unless since is zero.
+func describeOrigin(r *audit.Record, since time.Time) string {
+	if r == nil {
+		if since.IsZero() {
+			return "at an unknown time"
+		}
+		return "before " + since.Format(time.RFC3339)
+	}
+
+	text := "at " + r.Time.Format(time.RFC3339)
+	if r.Caller != "" {
+		text += " by " + r.Caller
+	}
+	if len(r.Checks) > 0 {
+		text += ", authorized by " + strings.Join(r.Checks, " and ")
+	}
+	if r.Reason != "" {
+		text += fmt.Sprintf(", reason %q", r.Reason)
+	}
+	return text
 }
 
 // Record adds a call that changed no data, such as a rejected call, to the reserved tenant's audit trail.

@@ -70,7 +70,10 @@ func (tn *Tenant) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 		}
 
 		part.Tuples = slices.DeleteFunc(part.Tuples, func(d Difference) bool { return !r.Filter.Matches(d.tuple()) })
-		if slices.ContainsFunc(part.Tuples, func(d Difference) bool { return d.Before != nil && d.Before.Context == tuple.OmittedContext }) {
+		hasOmittedContext := slices.ContainsFunc(part.Tuples, func(d Difference) bool {
+			return d.Before != nil && d.Before.Context == tuple.OmittedContext
+		})
+		if hasOmittedContext {
 			return changesUnavailable(fmt.Sprintf(
 				"changes up to revision %d are older than the history, and their contexts were too large for the audit trail", revision))
 		}

@@ -195,16 +195,21 @@ func updateBytes(preconditions []Precondition) int {
 // run deletes the tuples step by step, and reports the progress.
 func (d *deleter) run(ctx context.Context) error {
 	steps, err := d.plan(ctx)
-	if err == nil && len(d.report.Unsafe) > 0 {
-		err = d.progress(d.report)
-	}
-	for i := 0; err == nil && i < len(steps) && !d.atLimit; i++ {
-		err = d.deleteStep(ctx, steps[i])
-	}
-	if err == nil {
-		err = d.flush(ctx, d.requireNoNewMatch && d.writes == 0 && !d.atLimit)
-	}
 	if err != nil {
+		return err
+	}
+	if len(d.report.Unsafe) > 0 {
+		if err := d.progress(d.report); err != nil {
+			return err
+		}
+	}
+
+	for i := 0; i < len(steps) && !d.atLimit; i++ {
+		if err := d.deleteStep(ctx, steps[i]); err != nil {
+			return err
+		}
+	}
+	if err := d.flush(ctx, d.requireNoNewMatch && d.writes == 0 && !d.atLimit); err != nil {
 		return err
 	}
 
@@ -320,7 +325,8 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	}
 
 	g := d.reading.page.graph
-	if isAtomic := matches <= maxAtomicDeletes && size <= d.maxBytes && counted <= d.remaining; !isAtomic {
+	isAtomic := matches <= maxAtomicDeletes && size <= d.maxBytes && counted <= d.remaining
+	if !isAtomic {
 		d.olderSteps, err = d.tenant.findOlderSteps(ctx, d.reading.page.view, g, changes)
 		if err != nil {
 			return nil, err

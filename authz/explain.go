@@ -194,16 +194,20 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 	}
 
 	view, g, err := tn.viewAndGraph(ctx, r.Consistency)
-	if err == nil && r.Model.ID != "" {
-		g, _, err = tn.modelGraph(ctx, view, r.Model.ID)
-	}
-	if err == nil {
-		err = r.ContextualRelations.verify(g, view, r.Subject)
-	}
-	if err == nil {
-		err = tn.gaps(view, r.Consistency.Mode).requireUnaffected(g, r.Object.Type, r.Permission)
-	}
 	if err != nil {
+		return nil, err
+	}
+	if r.Model.ID != "" {
+		g, _, err = tn.modelGraph(ctx, view, r.Model.ID)
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	if err := r.ContextualRelations.verify(g, view, r.Subject); err != nil {
+		return nil, err
+	}
+	if err := tn.gaps(view, r.Consistency.Mode).requireUnaffected(g, r.Object.Type, r.Permission); err != nil {
 		return nil, err
 	}
 

@@ -236,11 +236,14 @@ func (ev *Evaluator) openPage(ctx context.Context, tn *Tenant, model ModelSelect
 
 	*ev = Evaluator{service: tn.service, tenant: tn.name.shown, recording: tn.recording, mode: Exactly, Model: model.ID}
 	p, err := tn.page(ctx, c, cursor, query)
-	if err == nil && model.ID != "" {
-		p.graph, _, err = tn.modelGraph(ctx, p.view, model.ID)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if model.ID != "" {
+		p.graph, _, err = tn.modelGraph(ctx, p.view, model.ID)
+		if err != nil {
+			return nil, err
+		}
 	}
 
 	ev.view = p.view

@@ -81,11 +81,11 @@ func (s *OpenFGAStore) write(ctx context.Context, by Caller, updates []Update, v
 	tn := &s.tenant
 	return tn.log.writeValidated(ctx, func() (store.Command, error) {
 		v, err := tn.latestView()
-		if err == nil && !isOpenFGAStore(v) {
-			err = unknownTenant(tn.name.shown)
-		}
 		if err != nil {
 			return store.Command{}, err
+		}
+		if !isOpenFGAStore(v) {
+			return store.Command{}, unknownTenant(tn.name.shown)
 		}
 
 		tn.chargeRequest(ctx)

@@ -93,27 +93,32 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 
 	// Use the schema that will be in effect when the updates are written.
 	var g *graph.Graph
-	if r.Schema == "" {
-		g, _, err = tn.graphOf(ctx, view)
-	} else {
+	hasNewSchema := r.Schema != ""
+	if hasNewSchema {
 		if err := PrivilegesOf(ctx).requireIn(view.Tenant(), ScopeSchema, "ordering updates for a new schema"); err != nil {
 			return nil, err
 		}
-		var next *candidateSchema
-		next, err = tn.service.compiler.compileCandidate(ctx, r.Schema, Constraints{})
+		next, err := tn.service.compiler.compileCandidate(ctx, r.Schema, Constraints{})
 		if err != nil {
 			return nil, err
 		}
 		defer next.release()
 		g = next.graph
-		if len(stored) > 0 {
-			order.SchemaChanges, err = tn.changedParts(ctx, view, g)
+	} else {
+		g, _, err = tn.graphOf(ctx, view)
+		if err != nil {
+			return nil, err
 		}
 	}
-	if err == nil {
-		err = prepareDependencies(ctx, tn.service.scheduler, g)
+
+	if hasNewSchema && !order.IsTenantEmpty {
+		order.SchemaChanges, err = tn.changedParts(ctx, view, g)
+		if err != nil {
+			return nil, err
+		}
 	}
-	if err != nil {
+
+	if err := prepareDependencies(ctx, tn.service.scheduler, g); err != nil {
 		return nil, err
 	}
 	check, err := tn.updateCheck(ctx, view, g, r.Updates, r.AllowOlderModels)
@@ -123,7 +128,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
-	changes := make([]schema.TupleChange, len(r.Updates))
+
 	reading, err := tn.log.readClock(ctx)
 	if err != nil {
 		return nil, err
@@ -132,17 +137,13 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 
 	// Validate each update, and find out what it would overwrite.
 	single := view.SingleRelations()
+	changes := make([]schema.TupleChange, len(r.Updates))
 	for i, u := range r.Updates {
 		if err := t.yield(ctx); err != nil {
 			return nil, err
 		}
 		if u.Op == Replace {
-			return nil, &Error{
-				Reason:  apierr.InvalidField,
-				Field:   fmt.Sprintf("updates[%d].operation", i),
-				Message: "a replacement cannot be split into several writes",
-				Fix:     "send it as one write",
-			}
+			return nil, cannotSplitReplacement(i)
 		}
 		if err := check(g, &u); err != nil {
 			return nil, tupleError(err).underField(fmt.Sprintf("updates[%d].tuple", i))
@@ -157,7 +158,9 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		}
 		order.Updates = append(order.Updates, ordered)
 	}
-	order.Unsafe, err = schema.Pauser(t.pauser(ctx)).UnsafeRelations(g.Dependencies(), changes, r.Schema != "" && len(stored) == 0)
+
+	isFirstSchema := hasNewSchema && order.IsTenantEmpty
+	order.Unsafe, err = schema.Pauser(t.pauser(ctx)).UnsafeRelations(g.Dependencies(), changes, isFirstSchema)
 	if err != nil {
 		return nil, err
 	}
@@ -174,6 +177,16 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		order.Updates[i].Step = steps.step(g, c)
 	}
 	return order, nil
+}
+
+// cannotSplitReplacement returns the error for a Replace at the given index of OrderRequest.Updates.
+func cannotSplitReplacement(index int) error {
+	return &Error{
+		Reason:  apierr.InvalidField,
+		Field:   fmt.Sprintf("updates[%d].operation", index),
+		Message: "a replacement cannot be split into several writes",
+		Fix:     "send it as one write",
+	}
 }
 
 // prepareDependencies computes g.Dependencies if that has not been done yet. It yields to the scheduler

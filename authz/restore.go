@@ -73,56 +73,9 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 		}
 	}
 
-	// Build the records that the tenant starts with.
-	records := []store.RecordUpdate{{Key: restoreRecord, Value: []byte(r.Source)}}
-	if r.MigrationRunID != "" {
-		if err := checkRunID("migration_run_id", r.MigrationRunID); err != nil {
-			return err
-		}
-		records = append(records, store.RecordUpdate{Key: store.MigrationRecord, Value: []byte(r.MigrationRunID)})
-	}
-	if len(r.Tokens) > 0 {
-		record, err := predecessorsOf(r.Tokens)
-		if err != nil {
-			return err
-		}
-		records = append(records, store.RecordUpdate{Key: store.PredecessorsRecord, Value: record})
-	}
-	if r.OpenFGAStore != nil {
-		record, err := r.OpenFGAStore.record()
-		if err != nil {
-			return err
-		}
-		records = append(records, record)
-	}
-	if len(r.Syncs) > 0 {
-		syncs, err := restoredSyncRecords(r.Syncs, s.now())
-		if err != nil {
-			return err
-		}
-		records = append(records, syncs...)
-	}
-	if r.Schema != "" {
-		constraints, err := newConstraintChange(Constraints{}, &r.Constraints)
-		if err != nil {
-			return err
-		}
-		size, err := s.compiler.compiledSize(ctx, r.Schema, constraints.next)
-		if err != nil {
-			return err
-		}
-		records = append(records, store.RecordUpdate{Key: store.SchemaRecord, Value: []byte(r.Schema)})
-		records = append(records, constraints.records()...)
-		if r.OpenFGAStore == nil {
-			first, err := tn.Schemas().versionRecord(ctx, 1, by, r.Schema, constraints.next)
-			if err != nil {
-				return err
-			}
-			records = append(records, first)
-		}
-		if err := tn.log.previewQuota(ctx, &store.Command{Tenant: tn.name.stored, Records: records, CompiledSize: size}); err != nil {
-			return err
-		}
+	records, err := tn.restoredRecords(ctx, by, &r)
+	if err != nil {
+		return err
 	}
 
 	// Create the closed tenant, unless an earlier call has done so, and write the records.
@@ -160,6 +113,69 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 		_, err = closed.restoredView(ctx, r.Source)
 	}
 	return err
+}
+
+// restoredRecords returns the records that a restored tenant starts with. If r has a schema, it also checks that
+// the schema compiles, and that the tenant would stay within its quota.
+func (tn *Tenant) restoredRecords(ctx context.Context, by Caller, r *RestoreRequest) ([]store.RecordUpdate, error) {
+	records := []store.RecordUpdate{{Key: restoreRecord, Value: []byte(r.Source)}}
+	if r.MigrationRunID != "" {
+		if err := checkRunID("migration_run_id", r.MigrationRunID); err != nil {
+			return nil, err
+		}
+		records = append(records, store.RecordUpdate{Key: store.MigrationRecord, Value: []byte(r.MigrationRunID)})
+	}
+
+	if len(r.Tokens) > 0 {
+		record, err := predecessorsOf(r.Tokens)
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, store.RecordUpdate{Key: store.PredecessorsRecord, Value: record})
+	}
+
+	if r.OpenFGAStore != nil {
+		record, err := r.OpenFGAStore.record()
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, record)
+	}
+
+	if len(r.Syncs) > 0 {
+		syncs, err := restoredSyncRecords(r.Syncs, tn.service.now())
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, syncs...)
+	}
+
+	if r.Schema == "" {
+		return records, nil
+	}
+	constraints, err := newConstraintChange(Constraints{}, &r.Constraints)
+	if err != nil {
+		return nil, err
+	}
+	size, err := tn.service.compiler.compiledSize(ctx, r.Schema, constraints.next)
+	if err != nil {
+		return nil, err
+	}
+
+	records = append(records, store.RecordUpdate{Key: store.SchemaRecord, Value: []byte(r.Schema)})
+	records = append(records, constraints.records()...)
+	if r.OpenFGAStore == nil {
+		first, err := tn.Schemas().versionRecord(ctx, 1, by, r.Schema, constraints.next)
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, first)
+	}
+
+	if err := tn.log.previewQuota(ctx, &store.Command{Tenant: tn.name.stored, Records: records, CompiledSize: size}); err != nil {
+		return nil, err
+	}
+	return records, nil
 }
 
 // restoredSyncRecords returns the records that recreate the given syncs in a restored tenant. The records

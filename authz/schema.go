@@ -205,10 +205,10 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 		return command, rejection
 	}
 	constraints, err := permittedConstraintChangeAt(ctx, view, r.Constraints)
-	if err == nil {
-		err = next.prove(ctx, constraints.next)
-	}
 	if err != nil {
+		return command, err
+	}
+	if err := next.prove(ctx, constraints.next); err != nil {
 		return command, err
 	}
 
@@ -251,11 +251,11 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	}
 	change.require(&command, view.Revision())
 	hadExpired, err := s.clearOrphans(ctx, by, view, change)
-	if err == nil && hadExpired {
-		err = errDeletedExpired
-	}
 	if err != nil {
 		return command, err
+	}
+	if hadExpired {
+		return command, errDeletedExpired
 	}
 
 	single, err := tn.requireSingle(ctx, view, constraints)

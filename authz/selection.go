@@ -114,7 +114,8 @@ func (s Selection) scans(f tuple.Filter) iter.Seq[tuple.Filter] {
 
 	// If the filter has an ID to look up, scan each relation separately. Without an ID, every scan reads the
 	// whole tenant, so one scan is better.
-	if usesIndex := (f.Type != "" && ids[0] != "") || (f.SubjectType != "" && subjects[0] != ""); usesIndex && len(s.Relations) > 0 {
+	usesIndex := (f.Type != "" && ids[0] != "") || (f.SubjectType != "" && subjects[0] != "")
+	if usesIndex && len(s.Relations) > 0 {
 		relations = s.Relations
 	}
 

@@ -132,20 +132,30 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 	watch.readRevision = watch.deliveredRevision
 
 	if len(r.AnyOf) > 0 {
-		ev, err := tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: watch.Token()})
-		if hasReason(err, apierr.ConsistencyTokenExpired) {
-			ev, err = tn.Evaluator(ctx, ModelSelector{}, Consistency{Mode: AtLeast, Token: watch.Token()})
-		}
-		if err != nil {
+		if err := watch.checkAnyOf(ctx); err != nil {
 			return nil, err
-		}
-		for _, f := range r.AnyOf {
-			if err := checkFilter(ev.graph, f); err != nil {
-				return nil, err
-			}
 		}
 	}
 	return watch, nil
+}
+
+// checkAnyOf validates the filters in w.anyOf against the schema at w.Token. If that token has
+// expired, it uses the schema of a later revision.
+func (w *Watch) checkAnyOf(ctx context.Context) error {
+	ev, err := w.tenant.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
+	if hasReason(err, apierr.ConsistencyTokenExpired) {
+		ev, err = w.tenant.Evaluator(ctx, ModelSelector{}, Consistency{Mode: AtLeast, Token: w.Token()})
+	}
+	if err != nil {
+		return err
+	}
+
+	for _, f := range w.anyOf {
+		if err := checkFilter(ev.graph, f); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // checkWatchNames returns an error if r selects changes by a name that the schema in v does not define. Such a

@@ -235,7 +235,7 @@ func (tn *Tenant) writeCommand(ctx context.Context, by Caller, r WriteRequest) (
 	return tn.writeCommandAt(ctx, v, by, r)
 }
 
-// writeCommandAt is like writeCommand, but validates r against the schema of the view view.
+// writeCommandAt is like writeCommand, but validates r against the schema of the given view.
 func (tn *Tenant) writeCommandAt(ctx context.Context, view store.View, by Caller, r WriteRequest) (command store.Command, err error) {
 	command = store.Command{
 		Kind:        store.KindWrite,
@@ -268,10 +268,10 @@ func (tn *Tenant) writeCommandAt(ctx context.Context, view store.View, by Caller
 
 	tn.chargeRequest(ctx)
 	g, rev, err := tn.graphOf(ctx, view)
-	if err == nil {
-		err = prepareDependencies(ctx, tn.service.scheduler, g)
-	}
 	if err != nil {
+		return command, err
+	}
+	if err := prepareDependencies(ctx, tn.service.scheduler, g); err != nil {
 		return command, err
 	}
 	command.SchemaRevision = rev

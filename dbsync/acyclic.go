@@ -169,7 +169,8 @@ func (c *Comparison) dropCycles(r *rules, h *store.Hierarchy, missing []int) {
 		case !isMissing:
 			kept = append(kept, d)
 		case !isBad[i]:
-			kept, topDown = append(kept, c.Differences[topDown[0]]), topDown[1:]
+			kept = append(kept, c.Differences[topDown[0]])
+			topDown = topDown[1:]
 		}
 	}
 	c.Differences = kept

@@ -83,7 +83,8 @@ func (s *session) round(ctx context.Context) error {
 	token, err := s.write(ctx, comparison.writable(h), schemaToken)
 	// If pemba is full, retry and hold back more each time.
 	for isFull(err) && h < holdWrites {
-		h, rejection = h+1, []Fault{{FaultCapacityExceeded, "pemba rejects writes: " + err.Error()}}
+		h++
+		rejection = []Fault{{FaultCapacityExceeded, "pemba rejects writes: " + err.Error()}}
 		token, err = s.write(ctx, comparison.writable(h), schemaToken)
 	}
 	if err != nil {

@@ -319,10 +319,11 @@ func (g *Graph) addContextual(v store.View, o Override, r *Resolved) error {
 	added := contextualTuple{isHidden: o.Effect == EffectHide}
 	sh := g.shapeOf(o.Object.Type, o.Relation, o.Subject)
 	if needsOnlyShape := o.Effect == EffectHide || o.Effect == EffectAssume; sh == nil || !needsOnlyShape {
-		err := o.Validate()
-		if err == nil {
-			sh, added.trait, err = g.matchTuple(o.Tuple)
+		if err := o.Validate(); err != nil {
+			return err
 		}
+		var err error
+		sh, added.trait, err = g.matchTuple(o.Tuple)
 		if err != nil {
 			return err
 		}

@@ -39,7 +39,9 @@ func (g *Graph) findSearches(pacer *pace.Pacer, users [][]int32) {
 		f.computeRoles(&s)
 		pacer.Step(1 + int(s.bytes())/16)
 		f.size += s.bytes()
-		if f.size > g.allowance || f.steps > g.thresholds.MaxSearchSteps || len(g.searches) > g.thresholds.MaxSearches*len(g.programs)+g.thresholds.SpareSearches {
+
+		hasTooManySearches := len(g.searches) > g.thresholds.MaxSearches*len(g.programs)+g.thresholds.SpareSearches
+		if f.size > g.allowance || f.steps > g.thresholds.MaxSearchSteps || hasTooManySearches {
 			f.removeAll()
 			return
 		}

@@ -150,11 +150,13 @@ func (s *Service) ExplainPastDecision(ctx context.Context, call *Call, d PastDec
 	}
 
 	out, err := s.reasons(ctx, past, d.Subject, d.Permission, resource)
-	if err == nil && !out.Allowed {
-		err = s.suggestRoles(ctx, past, current, caller, d.Subject, d.Permission, out)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if !out.Allowed {
+		if err := s.suggestRoles(ctx, past, current, caller, d.Subject, d.Permission, out); err != nil {
+			return nil, err
+		}
 	}
 	return out, out.addNames(past, true)
 }

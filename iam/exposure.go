@@ -246,10 +246,13 @@ func (c *change) warnOfExposure(b BindingAt, organization string) error {
 
 		var a Account
 		found, err := load(c.view, accountKey(id), &a)
-		if err == nil && found {
-			err = c.warnOfAccount(&a, b, organization)
-		}
 		if err != nil {
+			return err
+		}
+		if !found {
+			continue
+		}
+		if err := c.warnOfAccount(&a, b, organization); err != nil {
 			return err
 		}
 	}

@@ -265,13 +265,20 @@ func (n *nameSearch) addIfVisible(ctx context.Context, organization Resource, pa
 	}
 
 	isVisible, err := n.hasPermissionsWithin(ctx, governed)
-	if err == nil && !isVisible {
-		isVisible, err = n.isShownByGrants(ctx, organization, r)
+	if err != nil {
+		return err
 	}
-	if err == nil && (isVisible || r.ID == n.caller.Subject.ID) {
+	if !isVisible {
+		isVisible, err = n.isShownByGrants(ctx, organization, r)
+		if err != nil {
+			return err
+		}
+	}
+
+	if isVisible || r.ID == n.caller.Subject.ID {
 		n.matches = append(n.matches, path)
 	}
-	return err
+	return nil
 }
 
 // hasPermissionsWithin reports whether the caller holds any permission on r that is relevant to r's kind or

@@ -254,22 +254,7 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 
 	return s.change(ctx, call, "SetIdentityProvider", "Change how users sign in", func(c *change) error {
 		if federationID == "" {
-			if err := c.requireOperator(); err != nil {
-				return err
-			}
-			var old Provider
-			if _, err := c.load(userProviderKey, &old); err != nil {
-				return err
-			}
-			if err := old.requireGeneration(p.IfGeneration); err != nil {
-				return err
-			}
-			old.endOldLogins(old.MaxLoginAge, p.MaxLoginAge, c.view)
-			if err := c.setConsoleSecret("", &p, &old); err != nil {
-				return err
-			}
-			c.put(userProviderKey, p.replacing(old))
-			return c.requireNoImpersonation("user accounts")
+			return c.setUserProvider(&p)
 		}
 
 		f, err := c.federation(federationID, "organization-manager.federations.update")
@@ -292,6 +277,29 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 		c.op.Federation = f
 		return nil
 	})
+}
+
+// setUserProvider collects the writes that make p the identity provider of user accounts. The caller must be
+// an operator.
+func (c *change) setUserProvider(p *Provider) error {
+	if err := c.requireOperator(); err != nil {
+		return err
+	}
+
+	var old Provider
+	if _, err := c.load(userProviderKey, &old); err != nil {
+		return err
+	}
+	if err := old.requireGeneration(p.IfGeneration); err != nil {
+		return err
+	}
+
+	old.endOldLogins(old.MaxLoginAge, p.MaxLoginAge, c.view)
+	if err := c.setConsoleSecret("", p, &old); err != nil {
+		return err
+	}
+	c.put(userProviderKey, p.replacing(old))
+	return c.requireNoImpersonation("user accounts")
 }
 
 // authorizeActAsUsers returns an error unless the caller may act as every user of a federation,

@@ -357,10 +357,7 @@ func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id
 		organization := Resource{OrganizationKind, organizationID}
 		var u User
 		found, err := c.load(userKey(id), &u)
-		if err == nil && !slices.Contains(u.Organizations, organizationID) {
-			found = false
-		}
-		if err != nil || !found {
+		if err != nil || !found || !slices.Contains(u.Organizations, organizationID) {
 			return orNotFound(err, Resource{userKind, id})
 		}
 		if err := c.require("organization-manager.users.delete", organization); err != nil {

@@ -122,7 +122,9 @@ func (n *Node) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	if !q.NewestFirst || q.From != "" {
 		err = r.read(ctx)
 	}
-	if err == nil && ((q.NewestFirst && q.From == "") || (!q.NewestFirst && r.page.End)) {
+
+	isAtNewestEnd := (q.NewestFirst && q.From == "") || (!q.NewestFirst && r.page.End)
+	if err == nil && isAtNewestEnd {
 		r.page.End = false
 		err = n.trail.awaitAcknowledged(ctx, q.Tenant)
 		if err == nil {

@@ -42,11 +42,7 @@ func (s *Server) updateAlarms(node backend) {
 			broken = append(broken, "the keys file")
 		}
 		now := node.Clock().Now()
-		for _, l := range s.callers.table.current().lines {
-			if !l.isRejected && l.privileges != nil && !l.privileges.Expires.IsZero() && l.privileges.Expires.Sub(now) < expiryNotice {
-				expiring = append(expiring, fmt.Sprintf("the key %q on %s", l.label(), l.privileges.Expires.UTC().Format(time.DateOnly)))
-			}
-		}
+		expiring = append(expiring, expiringKeys(s.callers.table.current().lines, now)...)
 	}
 
 	var short []string
@@ -71,4 +67,16 @@ func (s *Server) updateAlarms(node backend) {
 	set(commitlog.AlarmCertificateExpiryImminent, overdue, "New connections fail, or soon will: %s. Renew the certificates now.")
 	set(commitlog.AlarmAuditRetentionShort, short, "The audit trail has reached --audit-max-size: %s. The node's log names the tenant that writes most.")
 	node.updateAlarms()
+}
+
+// expiringKeys describes the lines of the keys file that have expired, or will expire within expiryNotice.
+func expiringKeys(lines []callerLine, now time.Time) []string {
+	var expiring []string
+	for _, l := range lines {
+		hasExpiry := l.privileges != nil && !l.privileges.Expires.IsZero()
+		if !l.isRejected && hasExpiry && l.privileges.Expires.Sub(now) < expiryNotice {
+			expiring = append(expiring, fmt.Sprintf("the key %q on %s", l.label(), l.privileges.Expires.UTC().Format(time.DateOnly)))
+		}
+	}
+	return expiring
 }

@@ -101,10 +101,10 @@ func (c *ClusterConfig) validate(requiresAuth bool) error {
 	}
 
 	host, err := c.validateAddresses()
-	if err == nil {
-		err = c.validateBootstrap()
-	}
 	if err != nil {
+		return err
+	}
+	if err := c.validateBootstrap(); err != nil {
 		return err
 	}
 

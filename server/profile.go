@@ -89,23 +89,9 @@ func eraseLabels(profile []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	isHarmless := map[uint64]bool{}
-	for _, f := range fields {
-		references := harmlessStrings[f.number]
-		if len(references) == 0 {
-			continue
-		}
-		message, _ := protowire.ConsumeBytes(f.value) // splitFields has checked the length
-		innerFields, err := splitFields(message)
-		if err != nil {
-			return nil, err
-		}
-		for _, inner := range innerFields {
-			if slices.Contains(references, inner.number) {
-				index, _ := protowire.ConsumeVarint(inner.value)
-				isHarmless[index] = true
-			}
-		}
+	isHarmless, err := findHarmlessStrings(fields)
+	if err != nil {
+		return nil, err
 	}
 
 	var erased []byte
@@ -122,6 +108,30 @@ func eraseLabels(profile []byte) ([]byte, error) {
 		erased = append(erased, value...)
 	}
 	return erased, nil
+}
+
+// findHarmlessStrings returns the string table indexes that the fields listed in harmlessStrings refer to.
+func findHarmlessStrings(fields []wireField) (map[uint64]bool, error) {
+	isHarmless := map[uint64]bool{}
+	for _, f := range fields {
+		references := harmlessStrings[f.number]
+		if len(references) == 0 {
+			continue
+		}
+
+		message, _ := protowire.ConsumeBytes(f.value) // splitFields has checked the length
+		innerFields, err := splitFields(message)
+		if err != nil {
+			return nil, err
+		}
+		for _, inner := range innerFields {
+			if slices.Contains(references, inner.number) {
+				index, _ := protowire.ConsumeVarint(inner.value)
+				isHarmless[index] = true
+			}
+		}
+	}
+	return isHarmless, nil
 }
 
 // A wireField is a field of an encoded protobuf message. Its value is the raw encoding, without the tag.

@@ -54,7 +54,10 @@ func (s *Store) Preview(c *Command) Preview {
 	// Checking a command modifies these two values. They are replicated state, so restore them afterward.
 	credit := g.scanCredit
 	floor := ts.requests.floor
-	defer func() { g.scanCredit, ts.requests.floor = credit, floor }()
+	defer func() {
+		g.scanCredit = credit
+		ts.requests.floor = floor
+	}()
 	g.scanCredit = 0
 
 	if q != nil {

@@ -247,13 +247,16 @@ func (v View) lastRefAt(rev uint64) uint32 {
 // relation. It returns the update's index and CodeNotSingle, CodeCycle or CodeTooDeep. If all updates are
 // valid, code is OK. It calls pause regularly, and stops if pause returns an error.
 func (v View) CheckConstraints(updates []Update, pause func() error) (index int, code Code, err error) {
-	single := v.SingleRelations()
-	isDeleted, isWritten := map[tuple.Key]bool{}, map[tuple.Key]bool{}
+	// A deletion makes room in a single relation, wherever it appears among the updates.
+	isDeleted := map[tuple.Key]bool{}
 	for i := range updates {
 		if u := &updates[i]; u.Op == OpDelete {
 			isDeleted[u.Tuple.Key()] = true
 		}
 	}
+
+	single := v.SingleRelations()
+	isWritten := map[tuple.Key]bool{}
 	for i := range updates {
 		u := &updates[i]
 		if u.Op == OpDelete || !single.Has(u.Tuple.Object.Type, u.Tuple.Relation) {
@@ -264,10 +267,11 @@ func (v View) CheckConstraints(updates []Update, pause func() error) (index int,
 		if err != nil {
 			return 0, OK, err
 		}
+		keepsRival := hasRival && u.Op != OpReplace && !isDeleted[rival.Key()]
 
 		// The key omits the subject, so that two writes to the same relation of an object collide.
 		key := tuple.Key{Object: u.Tuple.Object, Relation: u.Tuple.Relation}
-		if (hasRival && u.Op != OpReplace && !isDeleted[rival.Key()]) || isWritten[key] || !FitsSingle(u.Tuple) {
+		if keepsRival || isWritten[key] || !FitsSingle(u.Tuple) {
 			return i, CodeNotSingle, nil
 		}
 		isWritten[key] = true

@@ -138,7 +138,8 @@ func (t *unfinishedTable) evictFor(newcomer *call, b *budget) bool {
 			continue
 		}
 		if victim == nil || order > 0 || c.unfinished.number < victim.unfinished.number {
-			victim, mostWhole, most = c, whole, held
+			victim = c
+			mostWhole, most = whole, held
 		}
 	}
 	if victim == nil {

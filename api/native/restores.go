@@ -29,20 +29,7 @@ func (s *migrationServer) BeginRestore(ctx context.Context, r *internalpb.BeginR
 	}
 
 	for _, given := range r.GetSyncs() {
-		queries := map[string]authz.SyncQuery{}
-		for _, q := range given.GetQueries() {
-			queries[q.GetShape()] = authz.SyncQuery{HasRelation: q.GetHasRelation(), HasCaveat: q.GetHasCaveat(), HasExpiration: q.GetHasExpiration()}
-		}
-		request.Syncs = append(request.Syncs, authz.Sync{
-			Name:           given.GetName(),
-			Shapes:         given.GetShapes(),
-			Source:         given.GetSource(),
-			IsReleased:     given.GetReleased(),
-			ReleasedShapes: given.GetReleasedShapes(),
-			Queries:        queries,
-			MaxAge:         given.GetMaxAge().AsDuration(),
-			Health:         authz.SyncHealth{Age: given.GetAge().AsDuration()},
-		})
+		request.Syncs = append(request.Syncs, restoredSyncOf(given))
 	}
 
 	if err := s.service.BeginRestore(ctx, guard.CallerOf(ctx), request); err != nil {
@@ -50,6 +37,24 @@ func (s *migrationServer) BeginRestore(ctx context.Context, r *internalpb.BeginR
 		return nil, withFieldRenamed(withFieldRenamed(err, "name", "store.name"), "create_time", "store.create_time")
 	}
 	return &internalpb.BeginRestoreResponse{}, nil
+}
+
+// restoredSyncOf converts one of the syncs in a BeginRestoreRequest.
+func restoredSyncOf(given *internalpb.RestoredSync) authz.Sync {
+	queries := map[string]authz.SyncQuery{}
+	for _, q := range given.GetQueries() {
+		queries[q.GetShape()] = authz.SyncQuery{HasRelation: q.GetHasRelation(), HasCaveat: q.GetHasCaveat(), HasExpiration: q.GetHasExpiration()}
+	}
+	return authz.Sync{
+		Name:           given.GetName(),
+		Shapes:         given.GetShapes(),
+		Source:         given.GetSource(),
+		IsReleased:     given.GetReleased(),
+		ReleasedShapes: given.GetReleasedShapes(),
+		Queries:        queries,
+		MaxAge:         given.GetMaxAge().AsDuration(),
+		Health:         authz.SyncHealth{Age: given.GetAge().AsDuration()},
+	}
 }
 
 // FinishRestore ends a restore and makes the tenant available to all requests.

@@ -58,17 +58,20 @@ func (s *reviewServer) Review(r *pembav1.ReviewRequest, stream grpc.ServerStream
 	}
 
 	err = tenant.Reviews().Review(ctx, request, func(review *authz.Review) error {
-		err := out.sendSummary(review)
-		if err == nil && r.GetIncludeAuthors() {
-			err = review.FindAuthors(ctx)
-		}
-		if err == nil {
-			err = out.send(&pembav1.ReviewResponse{AuthorsMessage: review.AuthorsMessage})
-		}
-		switch {
-		case err != nil:
+		if err := out.sendSummary(review); err != nil {
 			return err
-		case r.GetCsv():
+		}
+
+		if r.GetIncludeAuthors() {
+			if err := review.FindAuthors(ctx); err != nil {
+				return err
+			}
+		}
+		if err := out.send(&pembav1.ReviewResponse{AuthorsMessage: review.AuthorsMessage}); err != nil {
+			return err
+		}
+
+		if r.GetCsv() {
 			return out.sendCSV(review)
 		}
 		return out.sendRows(review)

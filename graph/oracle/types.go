@@ -16,26 +16,32 @@ type kind struct{ typ, relation string }
 // q.admitted.
 func (q *queryView) upperBound(schema *schema.Schema, a Atom) Value {
 	if q.admitted == nil {
-		q.admitted = map[kind]bool{}
-		for sub := range q.subjects {
-			q.admitted[kind{sub.Type, sub.Relation}] = true
-		}
-		for changed := true; changed; {
-			changed = false
-			for _, d := range schema.Definitions {
-				for _, r := range d.Relations {
-					if k := (kind{d.Name, r.Name}); !q.admitted[k] && q.leadsToSubject(d.Name, r, r.Rewrite) {
-						q.admitted[k] = true
-						changed = true
-					}
-				}
-			}
-		}
+		q.findAdmitted(schema)
 	}
 	if q.admitted[kind{a.Object.Type, a.Relation}] {
 		return Allowed
 	}
 	return Denied
+}
+
+// findAdmitted sets q.admitted to the kinds of the query's subjects, and to all kinds that lead to them.
+func (q *queryView) findAdmitted(schema *schema.Schema) {
+	q.admitted = map[kind]bool{}
+	for sub := range q.subjects {
+		q.admitted[kind{sub.Type, sub.Relation}] = true
+	}
+
+	for changed := true; changed; {
+		changed = false
+		for _, d := range schema.Definitions {
+			for _, r := range d.Relations {
+				if k := (kind{d.Name, r.Name}); !q.admitted[k] && q.leadsToSubject(d.Name, r, r.Rewrite) {
+					q.admitted[k] = true
+					changed = true
+				}
+			}
+		}
+	}
 }
 
 // leadsToSubject reports whether e refers to a kind in q.admitted. The expression is part of relation r of

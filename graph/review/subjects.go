@@ -159,12 +159,13 @@ func (b *builder) rowsOf(ctx context.Context, subject tuple.Subject, hidden []gr
 		}
 
 		row := newRow(subject, p.Name, q.Object, graph.Listed{Decision: a.Decision, Missing: a.Missing, Err: checkErr})
-		err = b.completeRow(&row)
-		if err == nil && checkErr == nil {
-			err = b.addPaths(ctx, &row, q)
-		}
-		if err != nil {
+		if err := b.completeRow(&row); err != nil {
 			return nil, err
+		}
+		if checkErr == nil {
+			if err := b.addPaths(ctx, &row, q); err != nil {
+				return nil, err
+			}
 		}
 		rows = append(rows, row)
 	}

@@ -105,8 +105,17 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 	if err := pause(); err != nil {
 		return nil, err
 	}
+
+	f.finishResult(r)
+	return r, nil
+}
+
+// finishResult sorts the errors of r, drops silenced and repeated warnings, and removes the lines that have
+// an error from r.Passed.
+func (f *File) finishResult(r *Result) {
 	slices.SortStableFunc(r.Errors, func(a, b *Error) int { return cmp.Compare(f.rankOf(a), f.rankOf(b)) })
 	r.Warnings = slices.DeleteFunc(r.Warnings, func(w *Error) bool { return f.isSilenced[w.Line] })
+
 	// Warn only once about each ID.
 	warned := map[string]bool{}
 	r.Warnings = slices.DeleteFunc(r.Warnings, func(w *Error) bool {
@@ -114,12 +123,12 @@ func (f *File) ValidateScheduled(ctx context.Context, scheduler graph.Scheduler)
 		warned[w.Text] = true
 		return isDuplicate
 	})
+
 	failed := map[int]bool{}
 	for _, m := range r.Errors {
 		failed[m.Line] = true
 	}
 	r.Passed = slices.DeleteFunc(r.Passed, func(line int) bool { return failed[line] })
-	return r, nil
 }
 
 // rankOf returns the sort key of an error, which is its line. Errors in other files, such as an included

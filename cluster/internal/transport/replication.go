@@ -108,11 +108,10 @@ func (t *Transport) awaitFollower(id raft.ServerID, target raft.ServerAddress, h
 func (t *Transport) appendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := t.Followers.Tick()
 	acked := t.Followers.lastStored(id, args.Term)
-	err := t.Transport.AppendEntries(id, t.Addresses.Current(id, target), args, resp)
-	if err == nil {
-		err = checkSender(id, resp.RPCHeader)
+	if err := t.Transport.AppendEntries(id, t.Addresses.Current(id, target), args, resp); err != nil {
+		return err
 	}
-	if err != nil {
+	if err := checkSender(id, resp.RPCHeader); err != nil {
 		return err
 	}
 

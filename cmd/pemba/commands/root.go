@@ -57,7 +57,8 @@ colors pipes and files, such as CI logs. NO_COLOR=1 and --json always turn color
 		benchcmd.NewTrialCommand(env),
 		schemacmd.NewSchemaCommand(env),
 		datacmd.NewTupleCommand(env),
-		datacmd.NewTenantCommand(env), synccmd.NewSyncCommand(env))
+		datacmd.NewTenantCommand(env),
+		synccmd.NewSyncCommand(env))
 
 	cli.AddGroup(root, "Servers:",
 		opscmd.NewServeCommand(env.IO),

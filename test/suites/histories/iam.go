@@ -91,10 +91,10 @@ func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, created *i
 	w := &r.world
 	folder := &rmpb.CreateFolderMetadata{}
 	op, err := rmpb.NewFolderServiceClient(conn).Create(ctx, &rmpb.CreateFolderRequest{CloudId: w.cloud, Name: "second"})
-	if err == nil {
-		err = op.GetMetadata().UnmarshalTo(folder)
-	}
 	if err != nil {
+		return err
+	}
+	if err := op.GetMetadata().UnmarshalTo(folder); err != nil {
 		return err
 	}
 	w.folders = append(w.folders, folder.GetFolderId())
@@ -102,10 +102,10 @@ func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, created *i
 	for i := range 4 {
 		account := &iampb.CreateServiceAccountMetadata{}
 		op, err := iampb.NewServiceAccountServiceClient(conn).Create(ctx, &iampb.CreateServiceAccountRequest{FolderId: w.folders[0], Name: fmt.Sprint("account-", i)})
-		if err == nil {
-			err = op.GetMetadata().UnmarshalTo(account)
-		}
 		if err != nil {
+			return err
+		}
+		if err := op.GetMetadata().UnmarshalTo(account); err != nil {
 			return err
 		}
 		w.accounts = append(w.accounts, account.GetServiceAccountId())
@@ -114,10 +114,10 @@ func (r *iamRun) populate(ctx context.Context, conn *grpc.ClientConn, created *i
 	for i := range 2 {
 		group := &ompb.CreateGroupMetadata{}
 		op, err := ompb.NewGroupServiceClient(conn).Create(ctx, &ompb.CreateGroupRequest{OrganizationId: created.GetOrganizationId(), Name: fmt.Sprint("group-", i)})
-		if err == nil {
-			err = op.GetMetadata().UnmarshalTo(group)
-		}
 		if err != nil {
+			return err
+		}
+		if err := op.GetMetadata().UnmarshalTo(group); err != nil {
 			return err
 		}
 		w.groups = append(w.groups, group.GetGroupId())

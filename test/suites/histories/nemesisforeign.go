@@ -59,11 +59,14 @@ func (m *nemesis) takeOverAddress(ctx context.Context, n *node) (err error) {
 	}
 
 	after, err := c.awaitForeignNode(foreign)
-	if err == nil && (after.GetTerm() != before.GetTerm() || after.GetLastLogIndex() > before.GetLastLogIndex()+maxOwnEntries) {
+	if err != nil {
+		return err
+	}
+	if after.GetTerm() != before.GetTerm() || after.GetLastLogIndex() > before.GetLastLogIndex()+maxOwnEntries {
 		return fmt.Errorf("the foreign node has accepted requests: it went from entry %d of term %d to entry %d of term %d",
 			before.GetLastLogIndex(), before.GetTerm(), after.GetLastLogIndex(), after.GetTerm())
 	}
-	return err
+	return nil
 }
 
 // maxOwnEntries is the most log entries that a new, idle cluster should write after it becomes ready.

@@ -94,12 +94,14 @@ func (m *nemesis) grantBriefly(ctx context.Context) []tuple.Tuple {
 
 	isWritten := m.onAnyNode(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: revocationTenant})
-		if err == nil || reasonOf(err) == apierr.TenantAlreadyExists {
-			_, err = pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: revocationTenant, Schema: revocationSchema})
+		if err != nil && reasonOf(err) != apierr.TenantAlreadyExists {
+			return err
 		}
-		if err == nil {
-			_, err = pb.NewTupleServiceClient(conn).Write(ctx, request)
+		_, err = pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: revocationTenant, Schema: revocationSchema})
+		if err != nil {
+			return err
 		}
+		_, err = pb.NewTupleServiceClient(conn).Write(ctx, request)
 		return err
 	})
 	if !isWritten {

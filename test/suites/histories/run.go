@@ -481,11 +481,12 @@ func (r *run) summary(v *verifier) string {
 	for _, f := range h.watches {
 		reconnections += f.reconnections
 	}
-	var b strings.Builder
 	terms := map[uint64]bool{}
 	for _, s := range h.statuses {
 		terms[s.term] = true
 	}
+
+	var b strings.Builder
 	fmt.Fprintf(&b, "%d revisions, %d terms; writes: %v; reads %d, checks %d (%d by replicas and edges), by level: %v; "+
 		"watchers moved %d times; %d tenants; %d backups; %d statuses; order: %s",
 		len(v.log), len(terms), outcomes, len(h.reads), len(h.checks), replicas, levels, reconnections, len(h.tenants), len(h.backups), len(h.statuses), v.order)

@@ -100,18 +100,9 @@ func (t *trialRun) connect() (err error) {
 	t.conn = conn
 
 	if t.api == trial.OpenFGAAPI {
-		peer, err := o.peer.HTTPClient(t.env, o.peerAddr, o.callers)
-		if err != nil {
-			return err
-		}
-		url, own, err := t.native.HTTPClient(o.callers)
-		if err != nil {
-			return err
-		}
-		t.closers = append(t.closers, peer.CloseIdleConnections, own.CloseIdleConnections)
-		t.servers = [2]trial.Server{trial.Peer: trial.OpenFGA{URL: o.peerAddr, HTTP: peer}, trial.Pemba: trial.OpenFGA{URL: url, HTTP: own}}
-		return nil
+		return t.connectOpenFGA()
 	}
+
 	peer, err := o.peer.Dial(t.env, o.peerAddr)
 	if err != nil {
 		return err
@@ -120,6 +111,23 @@ func (t *trialRun) connect() (err error) {
 	peerConn, err := dial(peer)
 	t.servers = [2]trial.Server{trial.Peer: trial.SpiceDB{Conn: peerConn}, trial.Pemba: trial.SpiceDB{Conn: conn, Tenant: t.env.Tenant}}
 	return err
+}
+
+// connectOpenFGA creates clients for the OpenFGA HTTP API of both servers. t.native must already be set.
+func (t *trialRun) connectOpenFGA() error {
+	o := t.options
+	peer, err := o.peer.HTTPClient(t.env, o.peerAddr, o.callers)
+	if err != nil {
+		return err
+	}
+	url, own, err := t.native.HTTPClient(o.callers)
+	if err != nil {
+		return err
+	}
+
+	t.closers = append(t.closers, peer.CloseIdleConnections, own.CloseIdleConnections)
+	t.servers = [2]trial.Server{trial.Peer: trial.OpenFGA{URL: o.peerAddr, HTTP: peer}, trial.Pemba: trial.OpenFGA{URL: url, HTTP: own}}
+	return nil
 }
 
 // isSameServer reports whether two addresses name the same host and port. The first has the form HOST:PORT,

@@ -63,9 +63,10 @@ func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
 		return err
 	}
 	filter, err := parseOptionalFilter(u.filter)
-	if err == nil {
-		filter, err = withPrefix(u.cmd, filter, u.prefix)
+	if err != nil {
+		return err
 	}
+	filter, err = withPrefix(u.cmd, filter, u.prefix)
 	if err != nil {
 		return err
 	}

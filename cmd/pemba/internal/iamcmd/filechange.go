@@ -33,22 +33,25 @@ func (f fileServer) applyStep(ctx context.Context, step *iamfile.Step) error {
 	switch step.Action {
 	case iamfile.Create:
 		node.ID, err = f.create(ctx, node)
-		if err == nil {
-			err = f.setProvider(ctx, step)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			err = f.setQuotas(ctx, node)
+		if err := f.setProvider(ctx, step); err != nil {
+			return err
 		}
+		return f.setQuotas(ctx, node)
 	case iamfile.Update:
 		// Quotas are set by separate requests, so remove them from the fields to update.
 		fields := slices.DeleteFunc(slices.Clone(step.Fields), func(field string) bool { return field == "quotas" })
-		err = f.setQuotas(ctx, node)
-		if err == nil && len(fields) > 0 {
-			err = f.update(ctx, node, fields)
+		if err := f.setQuotas(ctx, node); err != nil {
+			return err
 		}
-		if err == nil {
-			err = f.setProvider(ctx, step)
+		if len(fields) > 0 {
+			if err := f.update(ctx, node, fields); err != nil {
+				return err
+			}
 		}
+		return f.setProvider(ctx, step)
 	case iamfile.Delete:
 		err = f.delete(ctx, node)
 	case iamfile.SetService:
@@ -157,8 +160,8 @@ func (f fileServer) createInOrganization(ctx context.Context, node *iamfile.Node
 		if err := op.GetResponse().UnmarshalTo(added); err != nil {
 			return "", err
 		}
-		if n := len(added.GetUserAccounts()); n != 1 {
-			return "", fmt.Errorf("operation %s has added %d users, not 1", op.GetId(), n)
+		if count := len(added.GetUserAccounts()); count != 1 {
+			return "", fmt.Errorf("operation %s has added %d users, not 1", op.GetId(), count)
 		}
 		return added.GetUserAccounts()[0].GetId(), nil
 	}
@@ -228,9 +231,10 @@ func (f fileServer) update(ctx context.Context, node *iamfile.Node, fields []str
 	case iamfile.Account:
 		r := &iampb.UpdateServiceAccountRequest{ServiceAccountId: node.ID, UpdateMask: mask, Description: description, Labels: labels}
 		r.ExpiresAt, err = expiryOf(node)
-		if err == nil {
-			_, err = callOperation(ctx, f.Servers, action, newAccounts, iampb.ServiceAccountServiceClient.Update, r)
+		if err != nil {
+			return err
 		}
+		_, err = callOperation(ctx, f.Servers, action, newAccounts, iampb.ServiceAccountServiceClient.Update, r)
 	case iamfile.WorkloadFederation:
 		_, err = callOperation(ctx, f.Servers, action, newWorkloadFederations, oidcpb.FederationServiceClient.Update, &oidcpb.UpdateFederationRequest{
 			FederationId: node.ID,

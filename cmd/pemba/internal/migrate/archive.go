@@ -66,17 +66,7 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 		return Result{}, err
 	}
 	for _, s := range syncs {
-		restored := &internalpb.RestoredSync{Name: s.Name, Shapes: s.Shapes, Source: s.Source, Released: s.IsReleased, Age: durationpb.New(s.Health.Age)}
-		restored.ReleasedShapes, restored.MaxAge = s.ReleasedShapes, durationpb.New(s.MaxAge)
-		for shape, q := range s.Queries {
-			restored.Queries = append(restored.Queries, &internalpb.RestoredSync_Query{
-				Shape:         shape,
-				HasRelation:   q.HasRelation,
-				HasCaveat:     q.HasCaveat,
-				HasExpiration: q.HasExpiration,
-			})
-		}
-		r.request.Syncs = append(r.request.Syncs, restored)
+		r.request.Syncs = append(r.request.Syncs, restoredSync(s))
 	}
 
 	if err := r.begin(ctx); err != nil {
@@ -87,6 +77,28 @@ func FromArchive(ctx context.Context, c *client.Client, archive *backup.Archive,
 		return Result{}, &IncompleteError{newName, err}
 	}
 	return result, nil
+}
+
+// restoredSync converts a sync from an archive to its form in a restore request.
+func restoredSync(s authz.Sync) *internalpb.RestoredSync {
+	restored := &internalpb.RestoredSync{
+		Name:           s.Name,
+		Shapes:         s.Shapes,
+		Source:         s.Source,
+		Released:       s.IsReleased,
+		Age:            durationpb.New(s.Health.Age),
+		ReleasedShapes: s.ReleasedShapes,
+		MaxAge:         durationpb.New(s.MaxAge),
+	}
+	for shape, q := range s.Queries {
+		restored.Queries = append(restored.Queries, &internalpb.RestoredSync_Query{
+			Shape:         shape,
+			HasRelation:   q.HasRelation,
+			HasCaveat:     q.HasCaveat,
+			HasExpiration: q.HasExpiration,
+		})
+	}
+	return restored
 }
 
 // requireTenant checks that the archive contains the named tenant, and that the tenant can be restored

@@ -137,10 +137,11 @@ func (m *tenantMigration) update(ctx context.Context, state *snapshot) error {
 		return err
 	}
 	c, err = m.compare(ctx, state)
-	if err == nil {
-		c.describe(&m.result)
+	if err != nil {
+		return err
 	}
-	return err
+	c.describe(&m.result)
+	return nil
 }
 
 // copy creates the tenant from a snapshot. If the tenant already exists, it must be empty or left over from

@@ -218,7 +218,8 @@ func recordText(original *audit.Record) cli.Text {
 	case audit.Gap:
 		return cli.Join(out.String(), cli.Caution.Text(gapText(record)), "\n")
 	case audit.Replica, audit.Export, audit.Backup, audit.Credential:
-		fmt.Fprintf(&out, "%s from %s: %s %s%s\n", record.Caller, cmp.Or(record.Address, record.Node), record.Kind, cmp.Or(record.Message, record.Tenant, "of the cluster"), repeatedText(record))
+		fmt.Fprintf(&out, "%s from %s: %s %s%s\n", record.Caller, cmp.Or(record.Address, record.Node),
+			record.Kind, cmp.Or(record.Message, record.Tenant, "of the cluster"), repeatedText(record))
 		return cli.Plain.Text(out.String())
 	case audit.KeysFile:
 		fmt.Fprintf(&out, "keys file of %s: %s\n", record.Node, record.Message)

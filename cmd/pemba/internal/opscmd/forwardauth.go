@@ -62,7 +62,8 @@ The command and its routes file are beta, and may change in a minor release.`,
 	flags.BoolVar(&auth.allowPlaintext, "allow-plaintext", false, "allow a non-loopback address in --listen, although tokens arrive in plaintext")
 	flags.StringVar(&auth.adminAddr, "admin-addr", "", "serve /metrics, /healthz and /readyz over plain HTTP on `HOST:PORT`")
 	flags.StringVar(&auth.logFormat, "log-format", "text", "log `FORMAT`: text or json")
-	flags.BoolVar(&auth.dryRun, "dry-run", false, "print the route and the check for METHOD and URL without a server; exit with code 1 if the request is rejected")
+	flags.BoolVar(&auth.dryRun, "dry-run", false,
+		"print the route and the check for METHOD and URL without a server; exit with code 1 if the request is rejected")
 
 	timeout := flags.Lookup("timeout")
 	timeout.DefValue = defaultTimeout.String()

@@ -198,15 +198,7 @@ func (s OpenFGA) call(ctx context.Context, path string, request proto.Message, v
 
 	decoder := json.NewDecoder(http.MaxBytesReader(nil, reply.Body, maxResponseBytes))
 	if reply.StatusCode != http.StatusOK {
-		var page struct {
-			openFGAError
-			Error *openFGAError
-		}
-		// The error page of a proxy is not JSON. In that case, only the HTTP status is reported.
-		if decoder.Decode(&page) == nil && page.Error != nil {
-			return page.Error.failure(reply.StatusCode)
-		}
-		return page.failure(reply.StatusCode)
+		return decodeOpenFGAFailure(decoder, reply.StatusCode)
 	}
 
 	for {
@@ -223,6 +215,19 @@ func (s OpenFGA) call(ctx context.Context, path string, request proto.Message, v
 			return err
 		}
 	}
+}
+
+// decodeOpenFGAFailure returns the *Failure for a response whose HTTP status is not 200.
+func decodeOpenFGAFailure(body *json.Decoder, status int) error {
+	var page struct {
+		openFGAError
+		Error *openFGAError
+	}
+	// The error page of a proxy is not JSON. In that case, only the HTTP status is reported.
+	if body.Decode(&page) == nil && page.Error != nil {
+		return page.Error.failure(status)
+	}
+	return page.failure(status)
 }
 
 // failure converts the error to a Failure, given the HTTP status of the response. An error in the middle of a

@@ -63,7 +63,10 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, que
 	}
 
 	object := &v1.ObjectReference{ObjectType: query.Object.Type, ObjectId: query.Object.ID}
-	subject := &v1.SubjectReference{Object: &v1.ObjectReference{ObjectType: query.Subject.Type, ObjectId: query.Subject.ID}, OptionalRelation: query.Subject.Relation}
+	subject := &v1.SubjectReference{
+		Object:           &v1.ObjectReference{ObjectType: query.Subject.Type, ObjectId: query.Subject.ID},
+		OptionalRelation: query.Subject.Relation,
+	}
 	consistency := &v1.Consistency{Requirement: &v1.Consistency_MinimizeLatency{MinimizeLatency: true}}
 	if query.Consistency == FullyConsistent {
 		consistency.Requirement = &v1.Consistency_FullyConsistent{FullyConsistent: true}
@@ -79,11 +82,12 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, que
 			Consistency:        consistency,
 			OptionalLimit:      query.Limit,
 		})
-		if err == nil {
-			err = receiveAll(stream, func(m *v1.LookupResourcesResponse) error {
-				return response.add(m.GetResourceObjectId(), listedDecision(m.GetPermissionship()))
-			})
+		if err != nil {
+			return response, err
 		}
+		err = receiveAll(stream, func(m *v1.LookupResourcesResponse) error {
+			return response.add(m.GetResourceObjectId(), listedDecision(m.GetPermissionship()))
+		})
 		return response, err
 
 	case bench.ListSubjects:
@@ -95,9 +99,10 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, que
 			Context:                 context,
 			Consistency:             consistency,
 		})
-		if err == nil {
-			err = receiveAll(stream, response.addSubject)
+		if err != nil {
+			return response, err
 		}
+		err = receiveAll(stream, response.addSubject)
 		return response, err
 	}
 

@@ -80,9 +80,13 @@ func parseSpiceDBLine(line []byte) (queries []Query, err error) {
 			Op:         op,
 			Object:     tuple.Object{Type: cmp.Or(r.ResourceType, r.Resource.Type), ID: r.Resource.ID},
 			Permission: r.Permission,
-			Subject:    tuple.Subject{Type: cmp.Or(r.SubjectType, r.Subject.Object.Type), ID: r.Subject.Object.ID, Relation: cmp.Or(r.SubjectRelation, r.Subject.Relation)},
-			Context:    contextText(r.Context),
-			Limit:      r.Limit,
+			Subject: tuple.Subject{
+				Type:     cmp.Or(r.SubjectType, r.Subject.Object.Type),
+				ID:       r.Subject.Object.ID,
+				Relation: cmp.Or(r.SubjectRelation, r.Subject.Relation),
+			},
+			Context: contextText(r.Context),
+			Limit:   r.Limit,
 		}
 		if q.Object.Type == "" || q.Permission == "" || q.Subject.Type == "" {
 			return nil, skipUnreadable
