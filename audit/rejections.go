@@ -203,60 +203,60 @@ func (r *CallRecorder) Add(rejection *Rejection, now time.Time) {
 	r.repeats[key] = &record
 }
 
-// limit applies the limits to a rejection that is new in this window. It returns c if c can be recorded
-// individually. Otherwise it returns the summary that c should be counted in. Anonymous callers have separate
+// limit applies the limits to a rejection that is new in this window. It returns the rejection if it can be recorded
+// individually. Otherwise it returns the summary that it should be counted in. Anonymous callers have separate
 // limits, so they cannot crowd out the rejections of authenticated callers. r.mu must be held.
-func (r *CallRecorder) limit(c *Rejection) *Rejection {
-	source := c.sender()
+func (r *CallRecorder) limit(rejection *Rejection) *Rejection {
+	source := rejection.sender()
 	switch {
 	case source.name != "" && r.named >= maxNamed, source.name == "" && (r.anonymous >= maxAnonymous || r.anonymousBytes >= r.maxAnonymousBytes()):
-		return summaryOf(c, sender{})
+		return summaryOf(rejection, sender{})
 	case r.bySender[source] >= maxPerSender:
-		return r.summaryFor(c, source)
+		return r.summaryFor(rejection, source)
 	case source.name != "":
 		r.named++
 	default:
 		r.anonymous++
 		// Charge for two records, because any duplicates will need a second record later.
-		r.anonymousBytes += int64(2 * (recordBytes + len(c.Event) + len(c.Message) + len(c.CorrelationID)))
+		r.anonymousBytes += int64(2 * (recordBytes + len(rejection.Event) + len(rejection.Message) + len(rejection.CorrelationID)))
 	}
 	r.bySender[source]++
-	return c
+	return rejection
 }
 
-// summaryFor returns the summary that counts c, whose sender has exceeded maxPerSender. To bound the number
+// summaryFor returns the summary that counts a rejection whose sender has exceeded maxPerSender. To bound the number
 // of summaries, it stops distinguishing senders once the window has maxTenantSummaries of them. r.mu must be
 // held.
-func (r *CallRecorder) summaryFor(c *Rejection, source sender) *Rejection {
-	summary := summaryOf(c, source)
+func (r *CallRecorder) summaryFor(rejection *Rejection, source sender) *Rejection {
+	summary := summaryOf(rejection, source)
 	switch {
 	case summary.Tenant == "" || r.repeats[summary.key()] != nil:
 		return summary
 	case r.tenantSummaries >= maxTenantSummaries:
-		return summaryOf(c, sender{})
+		return summaryOf(rejection, sender{})
 	}
 	r.tenantSummaries++
 	return summary
 }
 
-// summaryOf returns the summary that represents c and similar rejections from source.
+// summaryOf returns the summary that represents r and similar rejections from source.
 //
 // For an authenticated caller, the summary keeps the tenant's name. Otherwise the caller could hide from the
 // tenant's auditors by exceeding a limit. The name is dropped in two cases:
 //   - The tenant does not exist. This bounds the number of summaries.
 //   - The tenant is reserved. Its readers expect records in a specific format.
-func summaryOf(c *Rejection, source sender) *Rejection {
+func summaryOf(r *Rejection, source sender) *Rejection {
 	summary := &Rejection{
 		Call:    Call{Caller: source.name},
 		Kind:    Rejected,
 		Address: source.address,
-		Code:    c.Code,
+		Code:    r.Code,
 		Reason:  summaryReason,
 		Message: "more calls than can be recorded one by one",
 	}
-	if c.sender().name != "" && c.Incarnation != 0 && !tenantname.Name(c.Tenant).IsReserved() {
-		summary.Tenant = c.Tenant
-		summary.Incarnation = c.Incarnation
+	if r.sender().name != "" && r.Incarnation != 0 && !tenantname.Name(r.Tenant).IsReserved() {
+		summary.Tenant = r.Tenant
+		summary.Incarnation = r.Incarnation
 	}
 	return summary
 }

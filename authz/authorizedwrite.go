@@ -298,16 +298,16 @@ func (w *authorizedWrite) recordChecks(ctx context.Context) {
 }
 
 // notAllowed returns the error for precondition i, whose check was denied or conditional.
-func notAllowed(i int, c *WriteCheck, a Result) *Error {
+func notAllowed(i int, c *WriteCheck, r Result) *Error {
 	e := &Error{
 		Reason: apierr.NotAllowed,
 		Field:  fmt.Sprintf("preconditions[%d]", i),
 		Value:  tuple.Key{Object: c.Object, Relation: c.Permission, Subject: c.Subject}.String(),
 	}
 	subject, object := truncate(c.Subject.String()), truncate(c.Object.String())
-	if a.Decision == Conditional {
+	if r.Decision == Conditional {
 		e.Message = fmt.Sprintf("whether %s has the permission %s on %s depends on missing caveat context", subject, c.Permission, object)
-		e.Fix = "add " + strings.Join(a.Missing, ", ") + " to the context of the check"
+		e.Fix = "add " + strings.Join(r.Missing, ", ") + " to the context of the check"
 		return e
 	}
 	e.Message = fmt.Sprintf("%s does not have the permission %s on %s", subject, c.Permission, object)

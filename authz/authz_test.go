@@ -359,7 +359,8 @@ func TestWrite_ReplacesNoMoreThanACommandHolds(t *testing.T) {
 	w.touch("doc:a#viewer@group:eng#member")
 	_, err := w.open().Write(t.Context(), ann, WriteRequest{Updates: updates(t, Replace, "doc:b#viewer@user:x", "doc:a#viewer@user:x")})
 	var e *Error
-	if reasonOf(t, err) != "LIMIT_EXCEEDED/replaced_tuples" || (errors.As(err, &e) && (e.Code() != apierr.CodeFailedPrecondition || e.Field != "updates[1].tuple")) {
+	if reasonOf(t, err) != "LIMIT_EXCEEDED/replaced_tuples" ||
+		(errors.As(err, &e) && (e.Code() != apierr.CodeFailedPrecondition || e.Field != "updates[1].tuple")) {
 		t.Errorf("got %+v", e)
 	}
 }

@@ -64,28 +64,28 @@ func (r *Reader) Token(ctx context.Context, c Consistency) (string, error) {
 }
 
 // Check evaluates one check. See Tenant.Check.
-func (r *Reader) Check(ctx context.Context, q CheckRequest) (CheckResult, error) {
-	return r.tenant.Check(ctx, q)
+func (r *Reader) Check(ctx context.Context, request CheckRequest) (CheckResult, error) {
+	return r.tenant.Check(ctx, request)
 }
 
 // BatchCheck evaluates several checks at one view. See Tenant.BatchCheck.
-func (r *Reader) BatchCheck(ctx context.Context, q BatchRequest) (BatchResult, error) {
-	return r.tenant.BatchCheck(ctx, q)
+func (r *Reader) BatchCheck(ctx context.Context, request BatchRequest) (BatchResult, error) {
+	return r.tenant.BatchCheck(ctx, request)
 }
 
 // ListObjects lists the objects on which a subject has a permission. See Tenant.ListObjects. A Reader
 // does not support cursors.
-func (r *Reader) ListObjects(ctx context.Context, q ListObjectsRequest) (*List, error) {
-	return r.tenant.ListObjects(ctx, q)
+func (r *Reader) ListObjects(ctx context.Context, request ListObjectsRequest) (*List, error) {
+	return r.tenant.ListObjects(ctx, request)
 }
 
 // RowFilter returns a predicate for the application's database. See Tenant.RowFilter.
-func (r *Reader) RowFilter(ctx context.Context, q RowFilterRequest) (*RowFilter, error) {
-	return r.tenant.RowFilter(ctx, q)
+func (r *Reader) RowFilter(ctx context.Context, request RowFilterRequest) (*RowFilter, error) {
+	return r.tenant.RowFilter(ctx, request)
 }
 
 // ListSubjects lists the subjects that have a permission on an object. See Tenant.ListSubjects. A
 // Reader does not support cursors.
-func (r *Reader) ListSubjects(ctx context.Context, q ListSubjectsRequest) (*List, error) {
-	return r.tenant.ListSubjects(ctx, q)
+func (r *Reader) ListSubjects(ctx context.Context, request ListSubjectsRequest) (*List, error) {
+	return r.tenant.ListSubjects(ctx, request)
 }

@@ -265,35 +265,35 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 	// stopped is true if the walk ended early. isAbandoned is true if it ended because yield returned false.
 	var stopped, isAbandoned bool
 	var failure *Error
-	err := l.walkPage(ctx, func(r Listed) bool {
-		isOmitted := l.include.omits(r.Decision, r.Err)
+	err := l.walkPage(ctx, func(listed Listed) bool {
+		isOmitted := l.include.omits(listed.Decision, listed.Err)
 		if l.limit > 0 && remaining == 0 && !isOmitted {
-			// The page is full, and r proves that there is a next page.
+			// The page is full, and this result proves that there is a next page.
 			stopped = true
 			return false
 		}
-		if r.Err != nil && !l.include.Errors {
-			failure = resultError(ctx, r.ID, r.Err)
+		if listed.Err != nil && !l.include.Errors {
+			failure = resultError(ctx, listed.ID, listed.Err)
 			return false
 		}
 
 		// Advance the cursor past omitted results too. Otherwise the next page would count them again.
-		l.position = r.Position
-		if r.Choices != l.choices {
-			l.choices = r.Choices
+		l.position = listed.Position
+		if listed.Choices != l.choices {
+			l.choices = listed.Choices
 			l.cursors = cursor.List{}
 		}
 		if isOmitted {
-			l.Omitted.add(r.Missing)
+			l.Omitted.add(listed.Missing)
 			return true
 		}
 
 		remaining--
-		if r.Err != nil {
-			r.Err = queryErrorFor(ctx, r.Err)
+		if listed.Err != nil {
+			listed.Err = queryErrorFor(ctx, listed.Err)
 		}
 		l.entry.Count++
-		isAbandoned = !yield(r)
+		isAbandoned = !yield(listed)
 		stopped = isAbandoned
 		return !stopped
 	})
@@ -354,14 +354,14 @@ type ListCount struct {
 	Excluded    int64 // exceptions to a listed wildcard
 }
 
-// Add counts the result r.
-func (c *ListCount) Add(r *Listed) {
+// Add counts a listed result.
+func (c *ListCount) Add(listed *Listed) {
 	c.Results++
-	c.Excluded += int64(len(r.Excluded))
+	c.Excluded += int64(len(listed.Excluded))
 	switch {
-	case r.Err != nil:
+	case listed.Err != nil:
 		c.Errors++
-	case r.Decision == graph.Conditional:
+	case listed.Decision == graph.Conditional:
 		c.Conditional++
 	}
 }
@@ -371,8 +371,8 @@ func (c *ListCount) Add(r *Listed) {
 func (l *List) Count(ctx context.Context) (ListCount, error) {
 	var c ListCount
 	l.noIDs = true
-	count := func(r Listed) bool {
-		c.Add(&r)
+	count := func(listed Listed) bool {
+		c.Add(&listed)
 		return true
 	}
 	if err := l.Each(ctx, count); err != nil {

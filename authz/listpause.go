@@ -104,8 +104,8 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 	w := &listWalk{key: key, task: pageTask, progress: &l.progress}
 	w.resume, w.stop = iter.Pull(func(pause func(struct{}) bool) {
 		var cost graph.Cost
-		cost, w.err = l.walk(w, l.position, func(r Listed) bool {
-			for !w.take(r) {
+		cost, w.err = l.walk(w, l.position, func(listed Listed) bool {
+			for !w.take(listed) {
 				if !pause(struct{}{}) {
 					return false
 				}
@@ -123,7 +123,7 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	l.task = w.task
 	ctx, cancel := context.WithCancel(ctx)
 	w.Context = ctx
-	w.take = func(r Listed) bool { return r.Position <= l.position || take(r) }
+	w.take = func(listed Listed) bool { return listed.Position <= l.position || take(listed) }
 
 	_, isPaused := w.resume()
 	l.entry.Reads += w.progress.Reads - w.charged

@@ -62,10 +62,10 @@ type MigrationWrite struct {
 
 // WriteMigration writes to a tenant that was created with RestoreRequest.MigrationRunID. It is safe to retry.
 //
-// The parts of r are applied separately. A part fails with the case "restore_conflict" if another client has
+// The parts of w are applied separately. A part fails with the case "restore_conflict" if another client has
 // written to the tenant by then, or if another run has taken over.
-func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, r MigrationWrite) error {
-	if err := checkRunID("run_id", r.RunID); err != nil {
+func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, w MigrationWrite) error {
+	if err := checkRunID("run_id", w.RunID); err != nil {
 		return err
 	}
 
@@ -74,12 +74,12 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, r MigrationWrit
 		return err
 	}
 	current, _, hasMarker := v.Record(store.MigrationRecord)
-	if !hasMarker || (string(current) != r.RunID && !r.TakeOver) {
+	if !hasMarker || (string(current) != w.RunID && !w.TakeOver) {
 		return migrationEnded(tn.name.shown)
 	}
 
 	fenced := tn.Retrying()
-	if string(current) != r.RunID {
+	if string(current) != w.RunID {
 		// Take over from the other run. This write is fenced with that run's ID.
 		fenced.log.migrationRunID = string(current)
 		_, err := fenced.log.propose(ctx, store.Command{
@@ -89,16 +89,16 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, r MigrationWrit
 			Actor:       by.Name,
 			Address:     by.Address,
 			Reason:      by.Reason,
-			Records:     []store.RecordUpdate{{Key: store.MigrationRecord, Value: []byte(r.RunID)}},
+			Records:     []store.RecordUpdate{{Key: store.MigrationRecord, Value: []byte(w.RunID)}},
 		})
 		if err != nil {
 			return err
 		}
 	}
-	fenced.log.migrationRunID = r.RunID
+	fenced.log.migrationRunID = w.RunID
 
-	if r.Schema != "" {
-		if _, _, err := fenced.Schemas().Write(ctx, by, WriteSchemaRequest{Source: r.Schema, SkipUnchanged: true, AllowUnusedValues: true}); err != nil {
+	if w.Schema != "" {
+		if _, _, err := fenced.Schemas().Write(ctx, by, WriteSchemaRequest{Source: w.Schema, SkipUnchanged: true, AllowUnusedValues: true}); err != nil {
 			return err
 		}
 	}
@@ -106,15 +106,15 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, r MigrationWrit
 	switch {
 	case isOpenFGAStore(v):
 		st := OpenFGAStore{fenced}
-		_, err = st.importPart(ctx, by, OpenFGAImportRequest{Model: r.Model, Assertions: r.Assertions, Writes: r.Writes, Deletes: r.Deletes})
+		_, err = st.importPart(ctx, by, OpenFGAImportRequest{Model: w.Model, Assertions: w.Assertions, Writes: w.Writes, Deletes: w.Deletes})
 		return err
-	case r.Model != nil:
+	case w.Model != nil:
 		return &Error{Reason: apierr.InvalidField, Field: "model", Message: "the tenant is not an OpenFGA store", Fix: "send a schema instead"}
-	case len(r.Writes)+len(r.Deletes) == 0:
+	case len(w.Writes)+len(w.Deletes) == 0:
 		return nil
 	}
-	_, err = fenced.Write(ctx, by, WriteRequest{Updates: updatesOf(r.Deletes, r.Writes, Touch)})
-	return openFGAWriteError(err, len(r.Deletes))
+	_, err = fenced.Write(ctx, by, WriteRequest{Updates: updatesOf(w.Deletes, w.Writes, Touch)})
+	return openFGAWriteError(err, len(w.Deletes))
 }
 
 // replicateForMigration is like replicate, but adds the precondition that the tenant's store.MigrationRecord

@@ -58,8 +58,8 @@ type Offboarding struct {
 //
 // A subject that appears in no tuple is not an error, so that an offboarding can be retried.
 // Remaining.Unknown is set in that case.
-func (s Reviews) PreviewOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
-	return s.planOffboarding(ctx, r, func(o *Offboarding) error {
+func (rv Reviews) PreviewOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
+	return rv.planOffboarding(ctx, r, func(o *Offboarding) error {
 		if err := o.findEffects(ctx, r.Subject, o.ev); err != nil {
 			return err
 		}
@@ -73,8 +73,8 @@ func (s Reviews) PreviewOffboarding(ctx context.Context, r OffboardRequest, use 
 //
 // Offboard plans the deletion again at the latest view. If the new plan does not match r.PlanID, it deletes
 // nothing, unless r.SkipPreview is set.
-func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use func(*Offboarding) error) error {
-	return s.planOffboarding(ctx, r, func(o *Offboarding) error {
+func (rv Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use func(*Offboarding) error) error {
+	return rv.planOffboarding(ctx, r, func(o *Offboarding) error {
 		if !r.SkipPreview && o.PlanID != r.PlanID {
 			return &Error{
 				Reason:   apierr.PreconditionFailed,
@@ -95,7 +95,7 @@ func (s Reviews) Offboard(ctx context.Context, by Caller, r OffboardRequest, use
 		}
 
 		o.ev.task.release()
-		after, err := s.tenant.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: o.Token})
+		after, err := rv.tenant.Evaluator(ctx, ModelSelector{}, Consistency{Mode: Exactly, Token: o.Token})
 		if err != nil {
 			return err
 		}
@@ -193,7 +193,7 @@ func exceedsPublicAccess(row review.Row) bool {
 
 // planOffboarding plans an offboarding at the latest view. It passes the plan to the callback, and returns
 // the callback's error.
-func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
+func (rv Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use func(*Offboarding) error) error {
 	if err := r.Subject.Validate("subject"); err != nil {
 		return tupleError(err)
 	}
@@ -210,7 +210,7 @@ func (s Reviews) planOffboarding(ctx context.Context, r OffboardRequest, use fun
 		}
 	}
 
-	return s.tenant.planRemoval(ctx, "subject", r.Subject.Object(), false, func(removal *Removal) error {
+	return rv.tenant.planRemoval(ctx, "subject", r.Subject.Object(), false, func(removal *Removal) error {
 		ev := removal.ev
 		o := &Offboarding{Removal: removal, HasMoreOrphans: true, orphanLease: ev.task.Lease(ctx), reviewLease: ev.task.Lease(ctx)}
 		defer o.orphanLease.Release()

@@ -79,35 +79,35 @@ type Privileges struct {
 	Rate *RateLimit
 }
 
-// Equal reports whether r and other allow the same operations and share the same RateLimit.
-func (r *Privileges) Equal(other *Privileges) bool {
-	if r == nil || other == nil {
-		return r == other
+// Equal reports whether p and other allow the same operations and share the same RateLimit.
+func (p *Privileges) Equal(other *Privileges) bool {
+	if p == nil || other == nil {
+		return p == other
 	}
-	return r.Scopes == other.Scopes && slices.Equal(r.Tenants, other.Tenants) && r.IsServiceAccount == other.IsServiceAccount &&
-		r.Default == other.Default && r.MaxTenants == other.MaxTenants && r.Expires.Equal(other.Expires) && r.Rate == other.Rate
+	return p.Scopes == other.Scopes && slices.Equal(p.Tenants, other.Tenants) && p.IsServiceAccount == other.IsServiceAccount &&
+		p.Default == other.Default && p.MaxTenants == other.MaxTenants && p.Expires.Equal(other.Expires) && p.Rate == other.Rate
 }
 
 // May reports whether the caller has all of the scopes.
-func (r *Privileges) May(s Scopes) bool { return r == nil || r.Scopes&s == s }
+func (p *Privileges) May(s Scopes) bool { return p == nil || p.Scopes&s == s }
 
 // Require returns an error unless the caller has all of the given scopes. The error lists the missing scopes.
 // The second argument describes the operation for the error message.
-func (r *Privileges) Require(need Scopes, what string) error { return r.requireIn("", need, what) }
+func (p *Privileges) Require(need Scopes, what string) error { return p.requireIn("", need, what) }
 
 // requireIn is like Require, but attributes the error to a tenant, so that the rejection appears in that
 // tenant's audit trail.
-func (r *Privileges) requireIn(tenant string, need Scopes, what string) error {
-	if r.May(need) {
+func (p *Privileges) requireIn(tenant string, need Scopes, what string) error {
+	if p.May(need) {
 		return nil
 	}
 
-	missing := strings.Join((need &^ r.Scopes).Names(), ", ")
+	missing := strings.Join((need &^ p.Scopes).Names(), ", ")
 	fix := `use another key, or add the scope to "scopes=" in the server's keys file`
 	switch {
-	case r.IsServiceAccount && need&ClusterScopes != 0:
+	case p.IsServiceAccount && need&ClusterScopes != 0:
 		fix = "use a key of the server, because a service account cannot have this scope"
-	case r.IsServiceAccount:
+	case p.IsServiceAccount:
 		fix = `have an operator add the scope with "pemba iam admin scope set"`
 	}
 
@@ -121,8 +121,8 @@ func (r *Privileges) requireIn(tenant string, need Scopes, what string) error {
 }
 
 // MayUse reports whether the caller may use a tenant. If not, the tenant appears not to exist.
-func (r *Privileges) MayUse(tenant string) bool {
-	return r == nil || r.Tenants == nil || slices.ContainsFunc(r.Tenants, func(pattern string) bool {
+func (p *Privileges) MayUse(tenant string) bool {
+	return p == nil || p.Tenants == nil || slices.ContainsFunc(p.Tenants, func(pattern string) bool {
 		prefix, isPattern := strings.CutSuffix(pattern, "*")
 		if !isPattern {
 			return tenant == pattern
@@ -140,15 +140,15 @@ type tenantRange struct {
 
 // tenantRanges returns the tenant names that the caller may use, as sorted, disjoint ranges. A range may also
 // cover reserved tenants, although the caller may not use them.
-func (r *Privileges) tenantRanges() []tenantRange {
-	if r == nil || r.Tenants == nil {
+func (p *Privileges) tenantRanges() []tenantRange {
+	if p == nil || p.Tenants == nil {
 		return []tenantRange{{isPrefix: true}}
 	}
 
 	var ranges []tenantRange
 	// Sorting puts each pattern ahead of the longer names that it matches, because '*' sorts before every
 	// character that is valid in a tenant name.
-	for _, pattern := range slices.Compact(slices.Sorted(slices.Values(r.Tenants))) {
+	for _, pattern := range slices.Compact(slices.Sorted(slices.Values(p.Tenants))) {
 		first, isPrefix := strings.CutSuffix(pattern, "*")
 		last := len(ranges) - 1
 		switch {
@@ -165,8 +165,8 @@ func (r *Privileges) tenantRanges() []tenantRange {
 
 // ForeignTenant checks whether e was caused by a request for a tenant that the caller may not use. If so, it
 // returns that tenant's name. Otherwise it returns "".
-func (r *Privileges) ForeignTenant(e *Error) string {
-	if (e.Reason == apierr.TenantNotFound || e.Reason == apierr.TenantOutOfScope) && store.ValidTenant(e.Value) && !r.MayUse(e.Value) {
+func (p *Privileges) ForeignTenant(e *Error) string {
+	if (e.Reason == apierr.TenantNotFound || e.Reason == apierr.TenantOutOfScope) && store.ValidTenant(e.Value) && !p.MayUse(e.Value) {
 		return e.Value
 	}
 	return ""
@@ -180,9 +180,9 @@ func ValidTenantPattern(pattern string) bool {
 
 type privilegesKey struct{}
 
-// WithPrivileges returns a context in which calls to the service are restricted to the privileges r.
-func WithPrivileges(ctx context.Context, r *Privileges) context.Context {
-	return context.WithValue(ctx, privilegesKey{}, r)
+// WithPrivileges returns a context in which calls to the service are restricted to the privileges p.
+func WithPrivileges(ctx context.Context, p *Privileges) context.Context {
+	return context.WithValue(ctx, privilegesKey{}, p)
 }
 
 // PrivilegesOf returns the caller's privileges from ctx. It returns nil, which allows everything, for

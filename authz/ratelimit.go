@@ -86,26 +86,26 @@ func (l *RateLimit) cost(n int) int64 { return int64(n) * int64(time.Second) / l
 
 // Admit charges one request to the caller's rate limit. It returns an error if the caller has reached that
 // limit.
-func (r *Privileges) Admit() error {
-	if r == nil || r.Rate == nil {
+func (p *Privileges) Admit() error {
+	if p == nil || p.Rate == nil {
 		return nil
 	}
-	return r.Rate.rejection(r.Rate.take(sinceStart(), 1))
+	return p.Rate.rejection(p.Rate.take(sinceStart(), 1))
 }
 
 // WithinLimits returns the error that Admit would return, without charging a request.
-func (r *Privileges) WithinLimits() error {
-	if r == nil || r.Rate == nil {
+func (p *Privileges) WithinLimits() error {
+	if p == nil || p.Rate == nil {
 		return nil
 	}
-	return r.Rate.rejection(r.Rate.wait(sinceStart(), 1))
+	return p.Rate.rejection(p.Rate.wait(sinceStart(), 1))
 }
 
 // await is like Admit, but waits for the rate limit instead of failing. It throttles streams that must not be
 // rejected halfway, because their clients would have to start over.
-func (r *Privileges) await(ctx context.Context) error {
-	for r != nil && r.Rate != nil {
-		delay := r.Rate.take(sinceStart(), 1)
+func (p *Privileges) await(ctx context.Context) error {
+	for p != nil && p.Rate != nil {
+		delay := p.Rate.take(sinceStart(), 1)
 		if delay == 0 {
 			break
 		}

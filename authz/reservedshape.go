@@ -28,18 +28,18 @@ type shapeSymbols struct {
 	stateID uint64
 }
 
-// resolve returns the symbols of r. A name that the store lacks has the symbol 0.
-func (v *ReservedView) resolve(r *Shape) *shapeSymbols {
+// resolve returns the symbols of s. A name that the store lacks has the symbol 0.
+func (v *ReservedView) resolve(s *Shape) *shapeSymbols {
 	table := v.view.Symbols()
-	cached := r.symbols.Load()
+	cached := s.symbols.Load()
 	// A complete result stays valid as long as the symbol table does. An incomplete result is valid only for
 	// the same data, because the missing names may be added later.
 	if cached != nil && cached.symbols == table && (cached.shape != 0 || (cached.stateID != 0 && cached.stateID == v.StateID())) {
 		return cached
 	}
-	resolved := &shapeSymbols{symbols: table, typ: table.Lookup(r.Type), subjectType: table.Lookup(r.SubjectType), stateID: v.StateID()}
-	resolved.shape = table.LookupShape(store.Shape{Type: resolved.typ, Relation: table.Lookup(r.Relation), SubjectType: resolved.subjectType})
-	r.symbols.Store(resolved)
+	resolved := &shapeSymbols{symbols: table, typ: table.Lookup(s.Type), subjectType: table.Lookup(s.SubjectType), stateID: v.StateID()}
+	resolved.shape = table.LookupShape(store.Shape{Type: resolved.typ, Relation: table.Lookup(s.Relation), SubjectType: resolved.subjectType})
+	s.symbols.Store(resolved)
 	return resolved
 }
 
@@ -50,15 +50,15 @@ type Object struct{ id store.ObjectID }
 // OccursInTuple reports whether the object occurs in any tuple.
 func (o Object) OccursInTuple() bool { return o.id != 0 }
 
-// Find looks up the object of type r.Type with the given ID.
-func (v *ReservedView) Find(r *Shape, id string) Object {
-	return Object{v.view.FindObject(v.resolve(r).typ, id)}
+// Find looks up the object of type s.Type with the given ID.
+func (v *ReservedView) Find(s *Shape, id string) Object {
+	return Object{v.view.FindObject(v.resolve(s).typ, id)}
 }
 
-// First returns the ID of an unexpired subject of o in the relation r. It is meant for relations with at most
+// First returns the ID of an unexpired subject of o in the relation s. It is meant for relations with at most
 // one subject. First allocates nothing, and its cost does not depend on the number of relations.
-func (v *ReservedView) First(r *Shape, o Object) (subject string, found bool) {
-	first := v.first(o.id, v.resolve(r).shape)
+func (v *ReservedView) First(s *Shape, o Object) (subject string, found bool) {
+	first := v.first(o.id, v.resolve(s).shape)
 	if first == 0 {
 		return "", false
 	}
@@ -116,11 +116,11 @@ func (v *ReservedView) AnyOnPath(o Object, parent *Shape, maxLength int, wanted 
 	return false
 }
 
-// ObjectsOf returns the IDs of the objects that have the given subject in the relation r, ignoring expired
+// ObjectsOf returns the IDs of the objects that have the given subject in the relation s, ignoring expired
 // tuples. It stores the result in ids, and allocates nothing. It returns false if ids is too short to hold
 // all of them.
-func (v *ReservedView) ObjectsOf(r *Shape, subjectID string, ids []string) (objects []string, complete bool) {
-	resolved := v.resolve(r)
+func (v *ReservedView) ObjectsOf(s *Shape, subjectID string, ids []string) (objects []string, complete bool) {
+	resolved := v.resolve(s)
 	subject := v.view.FindObject(resolved.subjectType, subjectID)
 	if resolved.shape == 0 || subject == 0 {
 		return nil, true

@@ -82,8 +82,8 @@ type Review struct {
 // Review computes a review, passes it to the callback, and returns the callback's error. The review counts
 // against the query memory budget until the callback returns. A target that appears in no tuple is an error,
 // unless it has access through wildcards.
-func (s Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) error) error {
-	tn := s.tenant
+func (rv Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review) error) error {
+	tn := rv.tenant
 	ev, err := tn.Evaluator(ctx, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return err

@@ -228,8 +228,8 @@ func (c *compiler) stored(ctx context.Context, v store.View, source []byte, paus
 }
 
 // find returns the cached graph of a schema record, or nil. It takes no lock.
-func (g *schemaCache) find(source []byte) *graph.Graph {
-	c := g.lookup(source)
+func (sc *schemaCache) find(source []byte) *graph.Graph {
+	c := sc.lookup(source)
 	if c == nil {
 		return nil
 	}
@@ -240,8 +240,8 @@ func (g *schemaCache) find(source []byte) *graph.Graph {
 }
 
 // lookup returns the cache entry of a schema record, or nil. It does not mark the entry as used.
-func (g *schemaCache) lookup(source []byte) *tenantSchema {
-	found, ok := g.inUse.Load(recordID(source))
+func (sc *schemaCache) lookup(source []byte) *tenantSchema {
+	found, ok := sc.inUse.Load(recordID(source))
 	if !ok || len(found.(*tenantSchema).source) != len(source) {
 		return nil
 	}
@@ -251,9 +251,9 @@ func (g *schemaCache) lookup(source []byte) *tenantSchema {
 // get returns the compiled graph for a schema record. If the text is not cached, concurrent callers share a
 // single compilation. If that fails, get returns its error. If ctx ends first, get returns the context's
 // cause.
-func (g *schemaCache) get(ctx context.Context, origin schemaOrigin, source []byte, key textKey, compile compileFunc) (*graph.Graph, error) {
+func (sc *schemaCache) get(ctx context.Context, origin schemaOrigin, source []byte, key textKey, compile compileFunc) (*graph.Graph, error) {
 	for {
-		t := g.textOf(origin, source, key, compile)
+		t := sc.textOf(origin, source, key, compile)
 		select {
 		case <-t.done:
 		case <-ctx.Done():
@@ -263,7 +263,7 @@ func (g *schemaCache) get(ctx context.Context, origin schemaOrigin, source []byt
 		t.waiters.Add(-1)
 		switch {
 		case t.err == nil:
-			return g.add(origin, source, t), nil
+			return sc.add(origin, source, t), nil
 		case !errors.Is(t.err, errUnawaited):
 			return nil, t.err
 		}
@@ -273,32 +273,32 @@ func (g *schemaCache) get(ctx context.Context, origin schemaOrigin, source []byt
 
 // textOf returns the schemaText for key, and starts compiling it if it is not cached. It increments the
 // waiters field, which the caller must decrement.
-func (g *schemaCache) textOf(origin schemaOrigin, source []byte, key textKey, compile compileFunc) *schemaText {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	t := g.texts[key]
+func (sc *schemaCache) textOf(origin schemaOrigin, source []byte, key textKey, compile compileFunc) *schemaText {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	t := sc.texts[key]
 	if t != nil {
 		t.waiters.Add(1)
 		return t
 	}
 	t = &schemaText{key: key, done: make(chan struct{})}
 	t.waiters.Add(1)
-	g.texts[key] = t
-	go g.compile(origin, source, t, compile)
+	sc.texts[key] = t
+	go sc.compile(origin, source, t, compile)
 	return t
 }
 
 // compile runs the compilation and stores its result in t. Errors are not cached.
-func (g *schemaCache) compile(origin schemaOrigin, source []byte, t *schemaText, compile compileFunc) {
+func (sc *schemaCache) compile(origin schemaOrigin, source []byte, t *schemaText, compile compileFunc) {
 	defer close(t.done)
 	compiled, size, err := recoverCompile(func() (*graph.Graph, int, error) {
 		return compile(func() bool { return t.waiters.Load() > 0 })
 	})
 	if err != nil {
 		t.err = err
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		delete(g.texts, t.key)
+		sc.mu.Lock()
+		defer sc.mu.Unlock()
+		delete(sc.texts, t.key)
 		return
 	}
 
@@ -307,38 +307,38 @@ func (g *schemaCache) compile(origin schemaOrigin, source []byte, t *schemaText,
 
 	// Use a weak pointer, because the graph may outlive the cache (see lastGenerated) and must not keep it
 	// alive.
-	cache := weak.Make(g)
+	cache := weak.Make(sc)
 	compiled.OnResize(func() {
 		if g := cache.Value(); g != nil {
 			g.resize(t)
 		}
 	})
 
-	g.resize(t)
-	g.add(origin, source, t)
+	sc.resize(t)
+	sc.add(origin, source, t)
 }
 
 // add caches a compiled text as a tenant's schema and evicts others if necessary.
-func (g *schemaCache) add(origin schemaOrigin, source []byte, t *schemaText) *graph.Graph {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if found := g.lookup(source); found != nil {
+func (sc *schemaCache) add(origin schemaOrigin, source []byte, t *schemaText) *graph.Graph {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
+	if found := sc.lookup(source); found != nil {
 		return found.text.graph
 	}
 
-	c := &tenantSchema{source: source, text: t, origin: origin}
-	g.inUse.Store(recordID(source), c)
-	c.element = g.order.PushBack(c)
-	g.remember(c)
-	g.size += c.size()
+	s := &tenantSchema{source: source, text: t, origin: origin}
+	sc.inUse.Store(recordID(source), s)
+	s.element = sc.order.PushBack(s)
+	sc.remember(s)
+	sc.size += s.size()
 
 	t.tenants++
 	if t.tenants == 1 {
 		// The text may have been evicted since it was compiled.
-		g.texts[t.key] = t
-		g.size += t.size
+		sc.texts[t.key] = t
+		sc.size += t.size
 	}
 
-	g.trim(c)
-	return c.text.graph
+	sc.trim(s)
+	return s.text.graph
 }

@@ -212,29 +212,29 @@ func TestSchemaCache_EvictsAndRecompiles(t *testing.T) {
 }
 
 // check verifies the size accounting of the cache, which must hold the given number of schemas.
-func (g *schemaCache) check(t *testing.T, schemas int) {
+func (sc *schemaCache) check(t *testing.T, schemas int) {
 	t.Helper()
 	var size int64
 	texts := map[*schemaText]int{}
-	for e := g.order.Front(); e != nil; e = e.Next() {
+	for e := sc.order.Front(); e != nil; e = e.Next() {
 		c := e.Value.(*tenantSchema)
 		size += c.size()
 		texts[c.text]++
-		if found, _ := g.inUse.Load(recordID(c.source)); found != c {
+		if found, _ := sc.inUse.Load(recordID(c.source)); found != c {
 			t.Errorf("%q is not found", c.source)
 		}
 	}
 	for text, tenants := range texts {
 		size += text.size
-		if text.tenants != tenants || g.texts[text.key] != text {
+		if text.tenants != tenants || sc.texts[text.key] != text {
 			t.Errorf("a text has %d tenants, want %d", text.tenants, tenants)
 		}
 	}
 	found := 0
-	g.inUse.Range(func(_, _ any) bool { found++; return true })
-	if g.order.Len() != schemas || found != schemas || len(g.texts) != len(texts) || g.size != size {
+	sc.inUse.Range(func(_, _ any) bool { found++; return true })
+	if sc.order.Len() != schemas || found != schemas || len(sc.texts) != len(texts) || sc.size != size {
 		t.Errorf("%d schemas, %d to be found, %d texts of %d bytes; want %d schemas, %d texts of %d bytes",
-			g.order.Len(), found, len(g.texts), g.size, schemas, len(texts), size)
+			sc.order.Len(), found, len(sc.texts), sc.size, schemas, len(texts), size)
 	}
 }
 

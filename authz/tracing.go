@@ -54,14 +54,14 @@ func (ev *Evaluator) observeChecks(ctx context.Context, qs []Query, results []Ba
 }
 
 // ObserveCheck passes a client's check, which the caller has evaluated in its own terms, to the request's observer.
-func (rt *ReservedTenant) ObserveCheck(ctx context.Context, q *Query, a *Result, err error) {
+func (rt *ReservedTenant) ObserveCheck(ctx context.Context, q *Query, r *Result, err error) {
 	if observer := observerOf(ctx); observer != nil {
-		observer.ObserveQuery(summarize(rt.tenant.name.stored, q, a, err))
+		observer.ObserveQuery(summarize(rt.tenant.name.stored, q, r, err))
 	}
 }
 
-func summarize(tenant string, q *Query, a *Result, err error) QuerySummary {
-	return QuerySummary{Tenant: tenant, Type: q.Object.Type, Permission: q.Permission, Result: checkOutcome(a.Decision, err).String(), Reads: a.Reads}
+func summarize(tenant string, q *Query, r *Result, err error) QuerySummary {
+	return QuerySummary{Tenant: tenant, Type: q.Object.Type, Permission: q.Permission, Result: checkOutcome(r.Decision, err).String(), Reads: r.Reads}
 }
 
 type maxWaitKey struct{}

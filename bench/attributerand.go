@@ -9,11 +9,11 @@ type attributeRand struct{ state uint64 }
 // newAttributeRand returns the generator for the attribute identified by numbers. The same arguments always
 // give the same sequence.
 func newAttributeRand(seed uint64, numbers ...int) attributeRand {
-	d := attributeRand{mix(seed)}
+	r := attributeRand{mix(seed)}
 	for _, n := range numbers {
-		d.state = mix(d.state ^ uint64(n))
+		r.state = mix(r.state ^ uint64(n))
 	}
-	return d
+	return r
 }
 
 // next returns 64 random bits, using the SplitMix64 algorithm.

@@ -40,14 +40,14 @@ type singleCaller struct {
 // request.
 const rejectionDelay = 5 * time.Millisecond
 
-func (c *singleCaller) run(ctx context.Context, p *schedule) error {
+func (c *singleCaller) run(ctx context.Context, s *schedule) error {
 	for {
 		i := 0
 		if len(c.mix) > 1 {
 			i = c.mix.draw(c.random, c.total)
 		}
 		c.requests[i].prepare()
-		due, ok := p.next(ctx)
+		due, ok := s.next(ctx)
 		if !ok {
 			return nil
 		}

@@ -104,25 +104,25 @@ func newBatchMessage(queries []Query, tenant string) *pb.BatchCheckRequest {
 
 // recordBatch records the response to a batch. One of the decisions may be sampled for later verification. On
 // error, nothing is recorded.
-func (t *stats) recordBatch(queries []Query, due time.Time, results []*pb.BatchCheckResult) error {
+func (st *stats) recordBatch(queries []Query, due time.Time, results []*pb.BatchCheckResult) error {
 	if len(results) != len(queries) {
 		return fmt.Errorf("%d results for a batch of %d", len(results), len(queries))
 	}
 	for i, r := range results {
-		if e := r.GetError(); e != nil && !t.tolerates(codes.Code(e.GetCode())) {
+		if e := r.GetError(); e != nil && !st.tolerates(codes.Code(e.GetCode())) {
 			return statusOf(e, queries[i])
 		}
 	}
-	t.recordResponse(due, len(queries))
+	st.recordResponse(due, len(queries))
 	for i, r := range results {
 		if e := r.GetError(); e != nil {
-			t.recordRejection(&queries[i], e.GetMessage())
+			st.recordRejection(&queries[i], e.GetMessage())
 		} else {
-			t.recordCheck(&queries[i], r.GetDecision(), r.GetCost())
+			st.recordCheck(&queries[i], r.GetDecision(), r.GetCost())
 		}
 	}
-	i := t.sample.random.IntN(len(results))
-	t.sample.keep(Observation{queries[i], t.op, results[i].GetDecision()})
+	i := st.sample.random.IntN(len(results))
+	st.sample.keep(Observation{queries[i], st.op, results[i].GetDecision()})
 	return nil
 }
 

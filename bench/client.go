@@ -57,19 +57,19 @@ type foreignCheck struct {
 	call func(context.Context) (bool, error)
 }
 
-func (r *foreignCheck) prepare() {
-	r.queries[0] = r.source.Next()
-	r.call = r.client.Check(r.queries[0])
+func (c *foreignCheck) prepare() {
+	c.queries[0] = c.source.Next()
+	c.call = c.client.Check(c.queries[0])
 }
 
-func (r *foreignCheck) do(ctx context.Context, due time.Time, tally *stats) error {
-	allowed, err := r.call(ctx)
+func (c *foreignCheck) do(ctx context.Context, due time.Time, tally *stats) error {
+	allowed, err := c.call(ctx)
 	if err != nil {
 		return err
 	}
 	tally.recordResponse(due, 1)
 	tally.countDecision(decisionOf(allowed))
-	tally.sample.keep(Observation{r.queries[0], tally.op, decisionOf(allowed)})
+	tally.sample.keep(Observation{c.queries[0], tally.op, decisionOf(allowed)})
 	return nil
 }
 
@@ -80,21 +80,21 @@ type foreignList struct {
 	list listing
 }
 
-func (r *foreignList) prepare() {
-	r.queries[0] = r.source.Next()
-	if r.op == ListObjects {
-		r.call = r.client.ListObjects(r.queries[0])
+func (l *foreignList) prepare() {
+	l.queries[0] = l.source.Next()
+	if l.op == ListObjects {
+		l.call = l.client.ListObjects(l.queries[0])
 	} else {
-		r.call = r.client.ListSubjects(r.queries[0])
+		l.call = l.client.ListSubjects(l.queries[0])
 	}
 }
 
-func (r *foreignList) do(ctx context.Context, due time.Time, tally *stats) error {
-	slot := r.list.begin(r.queries[0], tally)
-	if err := r.call(ctx, r.list.add); err != nil {
+func (l *foreignList) do(ctx context.Context, due time.Time, tally *stats) error {
+	slot := l.list.begin(l.queries[0], tally)
+	if err := l.call(ctx, l.list.add); err != nil {
 		return err
 	}
-	return r.list.end(due, slot, tally)
+	return l.list.end(due, slot, tally)
 }
 
 // foreignWrite writes tuples through a Client and deletes them again in later requests. The tuples do not
@@ -110,46 +110,46 @@ type foreignWrite struct {
 	call    func(context.Context) error
 }
 
-func (r *foreignWrite) String() string { return fmt.Sprintf("write of %d tuples", r.batch) }
+func (w *foreignWrite) String() string { return fmt.Sprintf("write of %d tuples", w.batch) }
 
-func (r *foreignWrite) prepare() {
-	r.removes = r.touched-r.deleted > liveWrites
-	if r.removes {
-		r.call = r.client.Write(nil, r.tuples(r.deleted))
+func (w *foreignWrite) prepare() {
+	w.removes = w.touched-w.deleted > liveWrites
+	if w.removes {
+		w.call = w.client.Write(nil, w.tuples(w.deleted))
 	} else {
-		r.call = r.client.Write(r.tuples(r.touched), nil)
+		w.call = w.client.Write(w.tuples(w.touched), nil)
 	}
 }
 
 // tuples returns the tuples of the n-th request.
-func (r *foreignWrite) tuples(n int) []tuple.Tuple {
-	tuples := make([]tuple.Tuple, r.batch)
+func (w *foreignWrite) tuples(n int) []tuple.Tuple {
+	tuples := make([]tuple.Tuple, w.batch)
 	for i := range tuples {
-		number := n*r.batch + i
-		tuples[i] = r.source.population.Scratch(r.prefix+"-i"+strconv.Itoa(number), r.prefix+"-u"+strconv.Itoa(number%100))
+		number := n*w.batch + i
+		tuples[i] = w.source.population.Scratch(w.prefix+"-i"+strconv.Itoa(number), w.prefix+"-u"+strconv.Itoa(number%100))
 	}
 	return tuples
 }
 
-func (r *foreignWrite) do(ctx context.Context, due time.Time, tally *stats) error {
+func (w *foreignWrite) do(ctx context.Context, due time.Time, tally *stats) error {
 	// Count the request before sending it. Even a failed write may have created tuples, which cleanUp must
 	// delete.
-	if r.removes {
-		r.deleted++
+	if w.removes {
+		w.deleted++
 	} else {
-		r.touched++
+		w.touched++
 	}
-	if err := r.call(ctx); err != nil {
+	if err := w.call(ctx); err != nil {
 		return err
 	}
-	tally.recordResponse(due, r.batch)
+	tally.recordResponse(due, w.batch)
 	return nil
 }
 
-func (r *foreignWrite) cleanUp(ctx context.Context) error {
+func (w *foreignWrite) cleanUp(ctx context.Context) error {
 	// Retry the last deletion too, because it may have failed.
-	for n := max(0, r.deleted-1); n < r.touched; n++ {
-		if err := r.client.Write(nil, r.tuples(n))(ctx); err != nil {
+	for n := max(0, w.deleted-1); n < w.touched; n++ {
+		if err := w.client.Write(nil, w.tuples(n))(ctx); err != nil {
 			return err
 		}
 	}

@@ -71,21 +71,21 @@ const (
 )
 
 func newDocs(p Plan) *docs {
-	s := &docs{seed: p.Seed, allowed: p.Allowed, companies: make([]company, p.Parts)}
+	ds := &docs{seed: p.Seed, allowed: p.Allowed, companies: make([]company, p.Parts)}
 	remaining := p.Tuples
-	for i := range s.companies {
-		budget := remaining / (len(s.companies) - i)
+	for i := range ds.companies {
+		budget := remaining / (len(ds.companies) - i)
 		remaining -= budget
-		s.plan(i, budget, p)
+		ds.plan(i, budget, p)
 	}
-	first := s.companies[0]
-	s.queryCount = uint64(len(s.companies)) * uint64(first.documents) * uint64(first.users) * uint64(len(docsPermissions))
-	return s
+	first := ds.companies[0]
+	ds.queryCount = uint64(len(ds.companies)) * uint64(first.documents) * uint64(first.users) * uint64(len(docsPermissions))
+	return ds
 }
 
 // plan chooses the sizes of the i-th company so that it has exactly budget tuples.
-func (s *docs) plan(i, budget int, p Plan) {
-	c := &s.companies[i]
+func (ds *docs) plan(i, budget int, p Plan) {
+	c := &ds.companies[i]
 	// The sizes grow with the budget, but have minimums so that small companies keep their shape.
 	c.users = max(50, budget*6/100)
 	c.folders = max(10, budget/50)
@@ -110,32 +110,32 @@ func (s *docs) plan(i, budget int, p Plan) {
 		c.wideLevel = c.groups.lastLevel()
 		c.wideGroups = c.grantedLeaves
 	}
-	s.planDocuments(i, budget)
+	ds.planDocuments(i, budget)
 }
 
 // planDocuments decides how many documents company i has. The documents use whatever part of the tuple budget
 // is left after the groups and folders.
-func (s *docs) planDocuments(i, budget int) {
-	c := &s.companies[i]
+func (ds *docs) planDocuments(i, budget int) {
+	c := &ds.companies[i]
 	for g := range c.groups.groups {
-		budget -= len(s.group(i, g))
+		budget -= len(ds.group(i, g))
 	}
 	for f := range c.folders {
-		budget -= len(s.folder(i, f))
+		budget -= len(ds.folder(i, f))
 	}
-	c.documents, c.lastDocumentTuples = fillBudget(budget, func(d int) int { return len(s.untruncatedTuples(i, d)) })
+	c.documents, c.lastDocumentTuples = fillBudget(budget, func(d int) int { return len(ds.untruncatedTuples(i, d)) })
 }
 
-func (s *docs) schema() (string, error) { return docsSchema, nil }
+func (ds *docs) schema() (string, error) { return docsSchema, nil }
 
-func (s *docs) id(c int, letter byte, n int) string { return id("c"+strconv.Itoa(c), letter, n) }
+func (ds *docs) id(c int, letter byte, n int) string { return id("c"+strconv.Itoa(c), letter, n) }
 
-func (s *docs) user(c, n int) tuple.Subject {
-	return tuple.Subject{Type: "user", ID: s.id(c, 'u', n)}
+func (ds *docs) user(c, n int) tuple.Subject {
+	return tuple.Subject{Type: "user", ID: ds.id(c, 'u', n)}
 }
 
-func (s *docs) object(c int, typ string, letter byte, n int) tuple.Object {
-	return tuple.Object{Type: typ, ID: s.id(c, letter, n)}
+func (ds *docs) object(c int, typ string, letter byte, n int) tuple.Object {
+	return tuple.Object{Type: typ, ID: ds.id(c, letter, n)}
 }
 
 // A grantee is the user or group that receives a grant. n is the number of that user or group, or negative
@@ -147,63 +147,63 @@ type grantee struct {
 
 var noGrantee = grantee{n: -1}
 
-// add adds a tuple that grants the relation to w. It does nothing if w is nobody or the tuple already exists.
-func (s *docs) add(p *objectTuples, c int, relation string, w grantee) {
-	if w.n < 0 {
+// add adds a tuple that grants the relation to g. It does nothing if g is nobody or the tuple already exists.
+func (ds *docs) add(t *objectTuples, c int, relation string, g grantee) {
+	if g.n < 0 {
 		return
 	}
-	if w.group {
-		p.addNew(relation, userset(s.object(c, "group", 'g', w.n)))
+	if g.group {
+		t.addNew(relation, userset(ds.object(c, "group", 'g', g.n)))
 	} else {
-		p.addNew(relation, s.user(c, w.n))
+		t.addNew(relation, ds.user(c, g.n))
 	}
 }
 
 // user returns a random user whose primary group is the n-th group of the last level.
-func (c *company) user(n int, d *attributeRand) int {
+func (c *company) user(n int, r *attributeRand) int {
 	leaves := c.groups.leaves()
-	return n + leaves*d.intN((c.users-n+leaves-1)/leaves)
+	return n + leaves*r.intN((c.users-n+leaves-1)/leaves)
 }
 
 // grantedUser returns a random user from the groups that have access to something.
-func (c *company) grantedUser(d *attributeRand) grantee {
-	return grantee{n: c.user(d.intN(c.grantedLeaves), d)}
+func (c *company) grantedUser(r *attributeRand) grantee {
+	return grantee{n: c.user(r.intN(c.grantedLeaves), r)}
 }
 
 // ungrantedUser returns a random user from the groups that have no access.
-func (c *company) ungrantedUser(d *attributeRand) int {
-	return c.user(c.grantedLeaves+d.intN(c.groups.leaves()-c.grantedLeaves), d)
+func (c *company) ungrantedUser(r *attributeRand) int {
+	return c.user(c.grantedLeaves+r.intN(c.groups.leaves()-c.grantedLeaves), r)
 }
 
 // team returns a random innermost group that has access to something.
-func (c *company) team(d *attributeRand) grantee {
-	return grantee{group: true, n: c.groups.starts[c.groups.lastLevel()] + d.intN(c.grantedLeaves)}
+func (c *company) team(r *attributeRand) grantee {
+	return grantee{group: true, n: c.groups.starts[c.groups.lastLevel()] + r.intN(c.grantedLeaves)}
 }
 
 // group returns the tuples of group g of company c. Every user has a primary group on the last
 // level, and some users are also in a second group.
-func (s *docs) group(c, g int) []tuple.Tuple {
-	company := &s.companies[c]
-	p := objectTuples{object: s.object(c, "group", 'g', g)}
-	company.groups.eachSubgroup(g, func(g int) { p.add("member", userset(s.object(c, "group", 'g', g))) })
+func (ds *docs) group(c, g int) []tuple.Tuple {
+	company := &ds.companies[c]
+	t := objectTuples{object: ds.object(c, "group", 'g', g)}
+	company.groups.eachSubgroup(g, func(g int) { t.add("member", userset(ds.object(c, "group", 'g', g))) })
 	level, n := company.groups.locate(g)
 	if level < company.groups.lastLevel() {
-		return p.tuples
+		return t.tuples
 	}
 	for u := n; u < company.users; u += company.groups.leaves() {
-		p.add("member", s.user(c, u))
+		t.add("member", ds.user(c, u))
 	}
 	// Add up to 25 % more members. A group with access takes only users who already have access, and a group
 	// without access takes only users who have none. This keeps the two sets of users separate.
-	d := newAttributeRand(s.seed, c, 'g', g)
-	for range len(p.tuples) / 4 {
+	d := newAttributeRand(ds.seed, c, 'g', g)
+	for range len(t.tuples) / 4 {
 		u := company.ungrantedUser(&d)
 		if n < company.grantedLeaves {
 			u = company.grantedUser(&d).n
 		}
-		p.addNew("member", s.user(c, u))
+		t.addNew("member", ds.user(c, u))
 	}
-	return p.tuples
+	return t.tuples
 }
 
 // parent returns the parent of folder f, or -1 if f is the outermost folder.
@@ -215,9 +215,9 @@ func parent(f int) int {
 }
 
 // folderGrants returns the owner, editor and viewer of folder f in company c.
-func (s *docs) folderGrants(c, f int) (owner, editor, viewer grantee) {
-	company := &s.companies[c]
-	d := newAttributeRand(s.seed, c, 'f', f)
+func (ds *docs) folderGrants(c, f int) (owner, editor, viewer grantee) {
+	company := &ds.companies[c]
+	d := newAttributeRand(ds.seed, c, 'f', f)
 	owner = company.grantedUser(&d)
 	editor = company.team(&d)
 	viewer = company.grantedUser(&d)
@@ -230,23 +230,23 @@ func (s *docs) folderGrants(c, f int) (owner, editor, viewer grantee) {
 	return owner, editor, viewer
 }
 
-func (s *docs) folder(c, f int) []tuple.Tuple {
-	p := objectTuples{object: s.object(c, "folder", 'f', f)}
+func (ds *docs) folder(c, f int) []tuple.Tuple {
+	t := objectTuples{object: ds.object(c, "folder", 'f', f)}
 	if above := parent(f); above >= 0 {
-		p.add("parent", asSubject(s.object(c, "folder", 'f', above)))
+		t.add("parent", asSubject(ds.object(c, "folder", 'f', above)))
 	}
-	owner, editor, viewer := s.folderGrants(c, f)
-	s.add(&p, c, "owner", owner)
-	s.add(&p, c, "editor", editor)
-	s.add(&p, c, "viewer", viewer)
-	return p.tuples
+	owner, editor, viewer := ds.folderGrants(c, f)
+	ds.add(&t, c, "owner", owner)
+	ds.add(&t, c, "editor", editor)
+	ds.add(&t, c, "viewer", viewer)
+	return t.tuples
 }
 
 // documentGrants returns the folder that contains document n, and the grantees of each of the document's
 // relations.
-func (s *docs) documentGrants(c, n int) (folder int, owner grantee, editors, viewers [2]grantee, banned grantee) {
-	company := &s.companies[c]
-	d := newAttributeRand(s.seed, c, 'd', n)
+func (ds *docs) documentGrants(c, n int) (folder int, owner grantee, editors, viewers [2]grantee, banned grantee) {
+	company := &ds.companies[c]
+	d := newAttributeRand(ds.seed, c, 'd', n)
 	folder = d.intN(company.folders)
 	owner = company.grantedUser(&d)
 	// sometimes calls draw with probability 1/chance. Otherwise it returns noGrantee.
@@ -266,63 +266,63 @@ func (s *docs) documentGrants(c, n int) (folder int, owner grantee, editors, vie
 }
 
 // untruncatedTuples returns all tuples of document n of company c, even if they exceed the tuple budget.
-func (s *docs) untruncatedTuples(c, n int) []tuple.Tuple {
-	p := objectTuples{object: s.object(c, "document", 'd', n)}
-	folder, owner, editors, viewers, banned := s.documentGrants(c, n)
-	p.add("folder", asSubject(s.object(c, "folder", 'f', folder)))
-	s.add(&p, c, "owner", owner)
+func (ds *docs) untruncatedTuples(c, n int) []tuple.Tuple {
+	t := objectTuples{object: ds.object(c, "document", 'd', n)}
+	folder, owner, editors, viewers, banned := ds.documentGrants(c, n)
+	t.add("folder", asSubject(ds.object(c, "folder", 'f', folder)))
+	ds.add(&t, c, "owner", owner)
 	for i := range editors {
-		s.add(&p, c, "editor", editors[i])
-		s.add(&p, c, "viewer", viewers[i])
+		ds.add(&t, c, "editor", editors[i])
+		ds.add(&t, c, "viewer", viewers[i])
 	}
-	s.add(&p, c, "banned", banned)
-	return p.tuples
+	ds.add(&t, c, "banned", banned)
+	return t.tuples
 }
 
 // document returns the tuples of document n of company c. The last document is truncated to fit the tuple
 // budget.
-func (s *docs) document(c, n int) []tuple.Tuple {
-	company := &s.companies[c]
+func (ds *docs) document(c, n int) []tuple.Tuple {
+	company := &ds.companies[c]
 	if n >= company.documents {
 		return nil
 	}
-	tuples := s.untruncatedTuples(c, n)
+	tuples := ds.untruncatedTuples(c, n)
 	if n == company.documents-1 {
 		tuples = tuples[:company.lastDocumentTuples]
 	}
 	return tuples
 }
 
-func (s *docs) tuples(yield func(tuple.Tuple) bool) {
-	for c := range s.companies {
-		company := &s.companies[c]
-		if !yieldObjects(company.groups.groups, func(g int) []tuple.Tuple { return s.group(c, g) }, yield) ||
-			!yieldObjects(company.folders, func(f int) []tuple.Tuple { return s.folder(c, f) }, yield) ||
-			!yieldObjects(company.documents, func(d int) []tuple.Tuple { return s.document(c, d) }, yield) {
+func (ds *docs) tuples(yield func(tuple.Tuple) bool) {
+	for c := range ds.companies {
+		company := &ds.companies[c]
+		if !yieldObjects(company.groups.groups, func(g int) []tuple.Tuple { return ds.group(c, g) }, yield) ||
+			!yieldObjects(company.folders, func(f int) []tuple.Tuple { return ds.folder(c, f) }, yield) ||
+			!yieldObjects(company.documents, func(d int) []tuple.Tuple { return ds.document(c, d) }, yield) {
 			return
 		}
 	}
 }
 
-func (s *docs) tupleSource(int) func(tuple.Object) []tuple.Tuple {
+func (ds *docs) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return func(o tuple.Object) []tuple.Tuple {
 		c, letter, n, ok := parseID(o.ID)
-		if !ok || c >= len(s.companies) {
+		if !ok || c >= len(ds.companies) {
 			return nil
 		}
-		switch company := &s.companies[c]; {
+		switch company := &ds.companies[c]; {
 		case letter == 'g' && n < company.groups.groups:
-			return s.group(c, n)
+			return ds.group(c, n)
 		case letter == 'f' && n < company.folders:
-			return s.folder(c, n)
+			return ds.folder(c, n)
 		case letter == 'd':
-			return s.document(c, n)
+			return ds.document(c, n)
 		}
 		return nil
 	}
 }
 
-func (s *docs) scratch(object, subject string) tuple.Tuple {
+func (ds *docs) scratch(object, subject string) tuple.Tuple {
 	return tuple.Tuple{
 		Object:   tuple.Object{Type: "document", ID: object},
 		Relation: "viewer",

@@ -11,14 +11,14 @@ var docsPermissions = []struct {
 // can compensate.
 const bannedShare = 0.04
 
-func (s *docs) total() uint64 { return s.queryCount }
+func (ds *docs) total() uint64 { return ds.queryCount }
 
 // query returns a query about a document and a user of the same company. The user either has
 // been granted access or comes from the groups that have no access at all.
-func (s *docs) query(n uint64) Query {
-	d := newAttributeRand(s.seed, int(n))
-	c := d.intN(len(s.companies))
-	company := &s.companies[c]
+func (ds *docs) query(n uint64) Query {
+	d := newAttributeRand(ds.seed, int(n))
+	c := d.intN(len(ds.companies))
+	company := &ds.companies[c]
 	document := d.intN(company.documents)
 	// Choose the permission according to its probability.
 	x := d.float()
@@ -31,63 +31,63 @@ func (s *docs) query(n uint64) Query {
 		x -= p.chance
 	}
 	user := company.ungrantedUser(&d)
-	if d.float() < s.allowed/(1-bannedShare) {
-		user = s.member(c, s.grantee(c, document, permission, &d), &d)
+	if d.float() < ds.allowed/(1-bannedShare) {
+		user = ds.member(c, ds.grantee(c, document, permission, &d), &d)
 	}
 	return Query{
-		Object:     s.object(c, "document", 'd', document),
+		Object:     ds.object(c, "document", 'd', document),
 		Permission: permission,
-		Subject:    s.user(c, user),
+		Subject:    ds.user(c, user),
 		part:       c,
 	}
 }
 
 // grantee returns a random subject that was granted a permission on a document, either directly or
 // on one of the folders above it. The subject may still be banned.
-func (s *docs) grantee(c, document int, permission string, d *attributeRand) grantee {
-	folder, owner, editors, viewers, _ := s.documentGrants(c, document)
+func (ds *docs) grantee(c, document int, permission string, r *attributeRand) grantee {
+	folder, owner, editors, viewers, _ := ds.documentGrants(c, document)
 	// The "share" permission is granted only through folders. For other permissions, use a folder's grant
 	// half of the time.
-	if permission == "share" || d.oneIn(2) {
-		return s.folderGrantee(c, folder, permission == "view", d)
+	if permission == "share" || r.oneIn(2) {
+		return ds.folderGrantee(c, folder, permission == "view", r)
 	}
 	candidates := []grantee{owner, editors[0], editors[1]}
 	if permission == "view" {
 		candidates = append(candidates, viewers[0], viewers[1])
 	}
 	// Avoid the grants of the last document, because its tuples may have been truncated.
-	if w := candidates[d.intN(len(candidates))]; w != noGrantee && document != s.companies[c].documents-1 {
+	if w := candidates[r.intN(len(candidates))]; w != noGrantee && document != ds.companies[c].documents-1 {
 		return w
 	}
-	return s.folderGrantee(c, folder, permission == "view", d)
+	return ds.folderGrantee(c, folder, permission == "view", r)
 }
 
 // folderGrantee returns a random subject that may edit or view folder f.
-func (s *docs) folderGrantee(c, f int, view bool, d *attributeRand) grantee {
-	for parent(f) >= 0 && d.oneIn(2) {
+func (ds *docs) folderGrantee(c, f int, view bool, r *attributeRand) grantee {
+	for parent(f) >= 0 && r.oneIn(2) {
 		f = parent(f)
 	}
-	owner, editor, viewer := s.folderGrants(c, f)
+	owner, editor, viewer := ds.folderGrants(c, f)
 	candidates := []grantee{owner, editor, viewer}
 	if !view {
 		candidates = candidates[:2]
 	}
-	return candidates[d.intN(len(candidates))]
+	return candidates[r.intN(len(candidates))]
 }
 
-// member resolves w to a user number. If w is a group, it picks a random member.
-func (s *docs) member(c int, w grantee, d *attributeRand) int {
-	if !w.group {
-		return w.n
+// member resolves g to a user number. If g is a group, it picks a random member.
+func (ds *docs) member(c int, g grantee, r *attributeRand) int {
+	if !g.group {
+		return g.n
 	}
-	company := &s.companies[c]
-	return company.user(company.groups.leafBelow(w.n, d), d)
+	company := &ds.companies[c]
+	return company.user(company.groups.leafBelow(g.n, r), r)
 }
 
-func (s *docs) listCandidates(q *Query, op Op) (int, func(int) string) {
-	company := &s.companies[q.part]
+func (ds *docs) listCandidates(q *Query, op Op) (int, func(int) string) {
+	company := &ds.companies[q.part]
 	if op == ListObjects {
-		return company.documents, func(i int) string { return s.id(q.part, 'd', i) }
+		return company.documents, func(i int) string { return ds.id(q.part, 'd', i) }
 	}
-	return company.users, func(i int) string { return s.id(q.part, 'u', i) }
+	return company.users, func(i int) string { return ds.id(q.part, 'u', i) }
 }

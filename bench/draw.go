@@ -96,68 +96,68 @@ func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool
 	}
 	d.Checks = min(max(d.Checks, minDrawn), maxDrawn)
 
-	w := &drawing{Draw: d, random: newRandom(d.Seed), start: time.Now(), seen: map[Query]bool{}, isListed: map[Query]bool{}}
-	if err := w.collect(ctx); err != nil {
+	dr := &drawing{Draw: d, random: newRandom(d.Seed), start: time.Now(), seen: map[Query]bool{}, isListed: map[Query]bool{}}
+	if err := dr.collect(ctx); err != nil {
 		return nil, false, err
 	}
 
-	share := w.mixUnchecked()
-	isMixed = (len(w.allowed) > 0 || share == 0) && (len(w.others) > 0 || share == 1)
-	if len(w.allowed) == 0 {
+	share := dr.mixUnchecked()
+	isMixed = (len(dr.allowed) > 0 || share == 0) && (len(dr.others) > 0 || share == 1)
+	if len(dr.allowed) == 0 {
 		share = 0
-	} else if len(w.others) == 0 {
+	} else if len(dr.others) == 0 {
 		share = 1
 	}
 
 	// Use as many queries as possible while keeping the desired ratio and avoiding duplicates.
 	n := float64(d.Checks)
 	if share > 0 {
-		n = min(n, float64(len(w.allowed))/share)
+		n = min(n, float64(len(dr.allowed))/share)
 	}
 	if share < 1 {
-		n = min(n, float64(len(w.others))/(1-share))
+		n = min(n, float64(len(dr.others))/(1-share))
 	}
 	// Always return at least minDrawn queries, even if a small tenant forces some to be duplicates.
 	n = math.Floor(max(n, minDrawn))
 
-	shuffle(w.random, w.allowed)
-	shuffle(w.random, w.others)
+	shuffle(dr.random, dr.allowed)
+	shuffle(dr.random, dr.others)
 	for i := range int(n) {
-		from := w.others
+		from := dr.others
 		if float64(i) < math.Round(n*share) {
-			from = w.allowed
+			from = dr.allowed
 		}
 		q := from[i%len(from)]
 		lines = append(lines, decisionlog.Line{Object: q.Object, Permission: q.Permission, Subject: q.Subject})
 	}
-	shuffle(w.random, lines)
+	shuffle(dr.random, lines)
 	return lines, isMixed, nil
 }
 
 // mixUnchecked distributes the unchecked queries. If the sample's share of allowed queries is above the
-// target, it appends them to w.allowed. Otherwise it appends them to w.others.
+// target, it appends them to dr.allowed. Otherwise it appends them to dr.others.
 //
 // That pool may now contain both allowed and denied queries. mixUnchecked returns the fraction of queries to
-// take from w.allowed so that the overall mix still meets the target.
-func (w *drawing) mixUnchecked() float64 {
-	if len(w.unchecked) == 0 {
-		return w.Allowed
+// take from dr.allowed so that the overall mix still meets the target.
+func (dr *drawing) mixUnchecked() float64 {
+	if len(dr.unchecked) == 0 {
+		return dr.Allowed
 	}
-	expected := float64(len(w.unchecked)) * w.sampledAllowed / w.sampled
-	if w.isSampleTooAllowed() {
-		known := float64(len(w.allowed))
-		w.allowed = append(w.allowed, w.unchecked...)
-		return min(1, w.Allowed*float64(len(w.allowed))/(known+expected))
+	expected := float64(len(dr.unchecked)) * dr.sampledAllowed / dr.sampled
+	if dr.isSampleTooAllowed() {
+		known := float64(len(dr.allowed))
+		dr.allowed = append(dr.allowed, dr.unchecked...)
+		return min(1, dr.Allowed*float64(len(dr.allowed))/(known+expected))
 	}
-	w.others = append(w.others, w.unchecked...)
-	inOthers := expected / float64(len(w.others))
+	dr.others = append(dr.others, dr.unchecked...)
+	inOthers := expected / float64(len(dr.others))
 	if inOthers == 1 {
 		return 1
 	}
-	return max(0, (w.Allowed-inOthers)/(1-inOthers))
+	return max(0, (dr.Allowed-inOthers)/(1-inOthers))
 }
 
-func (w *drawing) isSampleTooAllowed() bool { return w.sampledAllowed > w.Allowed*w.sampled }
+func (dr *drawing) isSampleTooAllowed() bool { return dr.sampledAllowed > dr.Allowed*dr.sampled }
 
 func shuffle[T any](random *rand.Rand, s []T) {
 	random.Shuffle(len(s), func(i, k int) { s[i], s[k] = s[k], s[i] })
@@ -165,34 +165,34 @@ func shuffle[T any](random *rand.Rand, s []T) {
 
 // hasSpent reports whether the drawing has used up the given fraction of its budget, in either checks or
 // time.
-func (w *drawing) hasSpent(share float64) bool {
-	isLate := time.Since(w.start).Seconds() > share*w.Time.Seconds()/2
-	return w.spent >= share*float64(w.Checks) || (isLate && w.spent >= share*minDrawn)
+func (dr *drawing) hasSpent(share float64) bool {
+	isLate := time.Since(dr.start).Seconds() > share*dr.Time.Seconds()/2
+	return dr.spent >= share*float64(dr.Checks) || (isLate && dr.spent >= share*minDrawn)
 }
 
 // A drawing has four phases: it reads objects, lists subjects, reads subjects and sends checks. Each phase
 // ends when the total work so far reaches the following fraction of the budget.
 const objectsShare, listsShare, subjectsShare, checksShare = 0.2, 0.6, 0.8, 1.0
 
-// collect queries the tenant to fill w.allowed, w.others and w.unchecked. If it succeeds, it has found at
+// collect queries the tenant to fill dr.allowed, dr.others and dr.unchecked. If it succeeds, it has found at
 // least one query.
-func (w *drawing) collect(ctx context.Context) error {
-	objects, err := w.readIDs(ctx, &pb.TupleFilter{Type: w.Type}, objectsShare, func(t *pb.Tuple) string { return t.GetObject().GetId() })
+func (dr *drawing) collect(ctx context.Context) error {
+	objects, err := dr.readIDs(ctx, &pb.TupleFilter{Type: dr.Type}, objectsShare, func(t *pb.Tuple) string { return t.GetObject().GetId() })
 	if err != nil {
 		return err
 	}
 	if len(objects) == 0 {
-		return fmt.Errorf("no tuple has an object of type %s", w.Type)
+		return fmt.Errorf("no tuple has an object of type %s", dr.Type)
 	}
-	shuffle(w.random, objects)
-	objects, types, err := w.addListed(ctx, objects[:min(len(objects), drawLists)])
+	shuffle(dr.random, objects)
+	objects, types, err := dr.addListed(ctx, objects[:min(len(objects), drawLists)])
 	if err != nil {
 		return err
 	}
 	var subjects []tuple.Subject
 	for i, typ := range types {
 		share := listsShare + (subjectsShare-listsShare)*float64(i+1)/float64(len(types))
-		ids, err := w.readIDs(ctx, &pb.TupleFilter{Subject: &pb.SubjectFilter{Type: typ}}, share, func(t *pb.Tuple) string { return t.GetSubject().GetId() })
+		ids, err := dr.readIDs(ctx, &pb.TupleFilter{Subject: &pb.SubjectFilter{Type: typ}}, share, func(t *pb.Tuple) string { return t.GetSubject().GetId() })
 		if err != nil {
 			return err
 		}
@@ -203,49 +203,49 @@ func (w *drawing) collect(ctx context.Context) error {
 	if len(subjects) == 0 {
 		return errors.New("no tuple names a single subject")
 	}
-	return w.addPairs(ctx, objects, subjects)
+	return dr.addPairs(ctx, objects, subjects)
 }
 
-func (w *drawing) query(object string, subject tuple.Subject) Query {
-	return Query{Object: tuple.Object{Type: w.Type, ID: object}, Permission: w.Permission, Subject: subject}
+func (dr *drawing) query(object string, subject tuple.Subject) Query {
+	return Query{Object: tuple.Object{Type: dr.Type, ID: object}, Permission: dr.Permission, Subject: subject}
 }
 
-func (w *drawing) add(q Query, d pb.Decision) {
-	w.seen[q] = true
+func (dr *drawing) add(q Query, d pb.Decision) {
+	dr.seen[q] = true
 	if d == pb.Decision_DECISION_ALLOWED {
-		w.allowed = append(w.allowed, q)
+		dr.allowed = append(dr.allowed, q)
 	} else {
-		w.others = append(w.others, q)
+		dr.others = append(dr.others, q)
 	}
 }
 
 // addPairs adds queries for random pairs of an object and a subject. Usually, most of them are denied.
-func (w *drawing) addPairs(ctx context.Context, objects []string, subjects []tuple.Subject) error {
-	for range min(2*w.Checks, 10*len(objects)*len(subjects)) {
-		q := w.query(objects[w.random.IntN(len(objects))], subjects[w.random.IntN(len(subjects))])
+func (dr *drawing) addPairs(ctx context.Context, objects []string, subjects []tuple.Subject) error {
+	for range min(2*dr.Checks, 10*len(objects)*len(subjects)) {
+		q := dr.query(objects[dr.random.IntN(len(objects))], subjects[dr.random.IntN(len(subjects))])
 		// If the sample has too few denied pairs, keep checking. There is no other way to find them.
-		needsChecks := w.sampled < fullSample || w.isSampleTooAllowed()
+		needsChecks := dr.sampled < fullSample || dr.isSampleTooAllowed()
 		switch {
-		case w.seen[q]:
+		case dr.seen[q]:
 			// Skip duplicates.
-		case w.isListed[w.query(q.Object.ID, tuple.Subject{Type: q.Subject.Type})]:
-			w.add(q, pb.Decision_DECISION_DENIED)
-		case w.sampled < minSample || (needsChecks && !w.hasSpent(checksShare)):
-			if err := w.check(ctx, q); err != nil {
+		case dr.isListed[dr.query(q.Object.ID, tuple.Subject{Type: q.Subject.Type})]:
+			dr.add(q, pb.Decision_DECISION_DENIED)
+		case dr.sampled < minSample || (needsChecks && !dr.hasSpent(checksShare)):
+			if err := dr.check(ctx, q); err != nil {
 				return err
 			}
 		default:
-			w.seen[q] = true
-			w.unchecked = append(w.unchecked, q)
+			dr.seen[q] = true
+			dr.unchecked = append(dr.unchecked, q)
 		}
 	}
 	return nil
 }
 
 // check sends q to the server, and records the decision as part of the sample.
-func (w *drawing) check(ctx context.Context, q Query) error {
+func (dr *drawing) check(ctx context.Context, q Query) error {
 	// Use a batch, so that an error in evaluating q does not fail the whole request.
-	response, err := pb.NewPermissionServiceClient(w.Conn).BatchCheck(ctx, newBatchMessage([]Query{q}, w.Tenant))
+	response, err := pb.NewPermissionServiceClient(dr.Conn).BatchCheck(ctx, newBatchMessage([]Query{q}, dr.Tenant))
 	if err != nil {
 		return err
 	}
@@ -253,11 +253,11 @@ func (w *drawing) check(ctx context.Context, q Query) error {
 		return fmt.Errorf("%d results for a batch of 1", len(response.GetResults()))
 	}
 	decision := response.GetResults()[0].GetDecision()
-	w.add(q, decision)
-	w.spent++
-	w.sampled++
+	dr.add(q, decision)
+	dr.spent++
+	dr.sampled++
 	if decision == pb.Decision_DECISION_ALLOWED {
-		w.sampledAllowed++
+		dr.sampledAllowed++
 	}
 	return nil
 }
@@ -265,21 +265,21 @@ func (w *drawing) check(ctx context.Context, q Query) error {
 // addListed calls ListSubjects on the objects and adds a query for each subject found. It stops when its
 // budget runs out, but always handles at least one object. It returns the objects that it handled and the
 // subject types that it found. If it found none, it returns all subject types in the schema instead.
-func (w *drawing) addListed(ctx context.Context, objects []string) (listed, types []string, err error) {
-	types, err = w.subjectTypes(ctx)
+func (dr *drawing) addListed(ctx context.Context, objects []string) (listed, types []string, err error) {
+	types, err = dr.subjectTypes(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	var found []string
 	for i, id := range objects {
-		if i > 0 && w.hasSpent(listsShare) {
+		if i > 0 && dr.hasSpent(listsShare) {
 			break
 		}
 		if i >= drawProbes && len(found) > 0 {
 			types = found
 		}
 		for _, typ := range types {
-			n, err := w.listSubjects(ctx, id, typ)
+			n, err := dr.listSubjects(ctx, id, typ)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -296,8 +296,8 @@ func (w *drawing) addListed(ctx context.Context, objects []string) (listed, type
 }
 
 // subjectTypes returns the types that the schema allows as direct subjects, as opposed to usersets.
-func (w *drawing) subjectTypes(ctx context.Context) (types []string, err error) {
-	described, err := pb.NewSchemaServiceClient(w.Conn).DescribeSchema(ctx, &pb.DescribeSchemaRequest{Tenant: w.Tenant})
+func (dr *drawing) subjectTypes(ctx context.Context) (types []string, err error) {
+	described, err := pb.NewSchemaServiceClient(dr.Conn).DescribeSchema(ctx, &pb.DescribeSchemaRequest{Tenant: dr.Tenant})
 	if err != nil {
 		return nil, err
 	}
@@ -315,11 +315,11 @@ func (w *drawing) subjectTypes(ctx context.Context) (types []string, err error) 
 
 // listSubjects adds a query for each subject of type typ that has the permission on object, and
 // returns the length of the list.
-func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, err error) {
-	stream, err := pb.NewPermissionServiceClient(w.Conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
-		Tenant:             w.Tenant,
-		Object:             &pb.Object{Type: w.Type, Id: object},
-		Permission:         w.Permission,
+func (dr *drawing) listSubjects(ctx context.Context, object, typ string) (n int, err error) {
+	stream, err := pb.NewPermissionServiceClient(dr.Conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
+		Tenant:             dr.Tenant,
+		Object:             &pb.Object{Type: dr.Type, Id: object},
+		Permission:         dr.Permission,
 		SubjectType:        typ,
 		Limit:              drawSubjects,
 		IncludeConditional: true,
@@ -338,7 +338,7 @@ func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, 
 				hasWildcard = true
 				excluded = s.GetExcludedIds()
 			} else {
-				w.add(w.query(object, tuple.Subject{Type: typ, ID: s.GetId()}), s.GetDecision())
+				dr.add(dr.query(object, tuple.Subject{Type: typ, ID: s.GetId()}), s.GetDecision())
 			}
 		}
 		return true
@@ -347,33 +347,33 @@ func (w *drawing) listSubjects(ctx context.Context, object, typ string) (n int, 
 	for _, id := range excluded {
 		// Skip subjects that were already seen. A conditionally excluded subject is reported twice, as a
 		// result and as an exclusion.
-		if q := w.query(object, tuple.Subject{Type: typ, ID: id}); n < drawSubjects && !w.seen[q] {
+		if q := dr.query(object, tuple.Subject{Type: typ, ID: id}); n < drawSubjects && !dr.seen[q] {
 			n++
-			w.add(q, pb.Decision_DECISION_DENIED)
+			dr.add(q, pb.Decision_DECISION_DENIED)
 		}
 	}
 
-	w.spent += 1 + float64(n)/resultsPerCheck
-	w.isListed[w.query(object, tuple.Subject{Type: typ})] = n < drawSubjects && !hasWildcard
+	dr.spent += 1 + float64(n)/resultsPerCheck
+	dr.isListed[dr.query(object, tuple.Subject{Type: typ})] = n < drawSubjects && !hasWildcard
 	return n, err
 }
 
 // readIDs reads the tuples that match filter and extracts an ID from each by calling idOf. It returns a sample
-// of the IDs, without duplicates or wildcards. Unless w.ReadsAll is set, it stops once the given fraction of
+// of the IDs, without duplicates or wildcards. Unless dr.ReadsAll is set, it stops once the given fraction of
 // the budget is used up.
-func (w *drawing) readIDs(ctx context.Context, filter *pb.TupleFilter, share float64, idOf func(*pb.Tuple) string) ([]string, error) {
+func (dr *drawing) readIDs(ctx context.Context, filter *pb.TupleFilter, share float64, idOf func(*pb.Tuple) string) ([]string, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	request := &pb.ReadRequest{Tenant: w.Tenant, Filter: filter}
-	if w.ReadsAll {
+	request := &pb.ReadRequest{Tenant: dr.Tenant, Filter: filter}
+	if dr.ReadsAll {
 		// Stop the budget's clock during the read.
 		began := time.Now()
-		defer func() { w.start = w.start.Add(time.Since(began)) }()
+		defer func() { dr.start = dr.start.Add(time.Since(began)) }()
 	} else {
-		request.Limit = uint32(resultsPerCheck * max(1, share*float64(w.Checks)-w.spent))
+		request.Limit = uint32(resultsPerCheck * max(1, share*float64(dr.Checks)-dr.spent))
 	}
-	stream, err := pb.NewTupleServiceClient(w.Conn).Read(ctx, request)
+	stream, err := pb.NewTupleServiceClient(dr.Conn).Read(ctx, request)
 	if err != nil {
 		return nil, err
 	}
@@ -387,19 +387,19 @@ func (w *drawing) readIDs(ctx context.Context, filter *pb.TupleFilter, share flo
 		}
 		read += len(m.GetTuples())
 		hasMore = m.GetCursor() != ""
-		if w.ReadsAll {
+		if dr.ReadsAll {
 			return true
 		}
-		w.spent += float64(len(m.GetTuples())) / resultsPerCheck
-		return len(sample.ids) == 0 || !w.hasSpent(share)
+		dr.spent += float64(len(m.GetTuples())) / resultsPerCheck
+		return len(sample.ids) == 0 || !dr.hasSpent(share)
 	})
 
-	if err == nil && hasMore && w.OnTruncated != nil {
+	if err == nil && hasMore && dr.OnTruncated != nil {
 		side := "an object of type " + filter.GetType()
 		if filter.GetSubject() != nil {
 			side = "a subject of type " + filter.GetSubject().GetType()
 		}
-		w.OnTruncated(fmt.Sprintf("the oldest %s tuples with %s", numfmt.Thousands(read), side))
+		dr.OnTruncated(fmt.Sprintf("the oldest %s tuples with %s", numfmt.Thousands(read), side))
 	}
 	return slices.Sorted(maps.Keys(sample.ids)), err
 }

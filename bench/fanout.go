@@ -44,103 +44,103 @@ type fanout struct {
 func newFanout(p Plan) *fanout {
 	const projectsPerUser = 4
 	const tuplesPerUser = 2*projectsPerUser + 2
-	s := &fanout{seed: p.Seed, allowed: p.Allowed}
-	s.users = min(maxProjects/projectsPerUser, p.Tuples/2/tuplesPerUser)
-	s.projects = s.users * projectsPerUser
-	s.workspaces = p.Tuples / (s.users * tuplesPerUser)
-	s.archived = p.Tuples % (s.users * tuplesPerUser)
-	return s
+	f := &fanout{seed: p.Seed, allowed: p.Allowed}
+	f.users = min(maxProjects/projectsPerUser, p.Tuples/2/tuplesPerUser)
+	f.projects = f.users * projectsPerUser
+	f.workspaces = p.Tuples / (f.users * tuplesPerUser)
+	f.archived = p.Tuples % (f.users * tuplesPerUser)
+	return f
 }
 
-func (s *fanout) schema() (string, error) { return fanoutSchema, nil }
+func (f *fanout) schema() (string, error) { return fanoutSchema, nil }
 
-func (s *fanout) object(workspace int, typ string, n int) tuple.Object {
+func (f *fanout) object(workspace int, typ string, n int) tuple.Object {
 	return tuple.Object{Type: typ, ID: id("w"+strconv.Itoa(workspace), typ[0], n)}
 }
 
-func (s *fanout) user(workspace, n int) tuple.Subject {
-	return asSubject(s.object(workspace%s.workspaces, "user", n))
+func (f *fanout) user(workspace, n int) tuple.Subject {
+	return asSubject(f.object(workspace%f.workspaces, "user", n))
 }
 
-func (s *fanout) workspace(w int) []tuple.Tuple {
-	p := objectTuples{object: s.object(w, "workspace", 0)}
-	for n := range s.projects {
-		p.add("project", asSubject(s.object(w, "project", n)))
+func (f *fanout) workspace(w int) []tuple.Tuple {
+	t := objectTuples{object: f.object(w, "workspace", 0)}
+	for n := range f.projects {
+		t.add("project", asSubject(f.object(w, "project", n)))
 	}
-	for n := range s.users {
-		p.add("licensed", s.user(w, n))
-		p.add("licensed", s.user(w+1, n))
+	for n := range f.users {
+		t.add("licensed", f.user(w, n))
+		t.add("licensed", f.user(w+1, n))
 	}
-	return p.tuples
+	return t.tuples
 }
 
 // project returns the membership tuple of project n in workspace w. Each project has one member. That is user
 // n if there is such a user, and otherwise a random user.
-func (s *fanout) project(w, n int) []tuple.Tuple {
+func (f *fanout) project(w, n int) []tuple.Tuple {
 	member := n
-	if n >= s.users {
-		d := newAttributeRand(s.seed, w, 'p', n)
-		member = d.intN(s.users)
+	if n >= f.users {
+		d := newAttributeRand(f.seed, w, 'p', n)
+		member = d.intN(f.users)
 	}
-	return []tuple.Tuple{{Object: s.object(w, "project", n), Relation: "member", Subject: s.user(w, member)}}
+	return []tuple.Tuple{{Object: f.object(w, "project", n), Relation: "member", Subject: f.user(w, member)}}
 }
 
 // projectsOf returns the number of project IDs in workspace w. Archived projects take their IDs from
 // workspace 0.
-func (s *fanout) projectsOf(w int) int {
+func (f *fanout) projectsOf(w int) int {
 	if w == 0 {
-		return s.projects + s.archived
+		return f.projects + f.archived
 	}
-	return s.projects
+	return f.projects
 }
 
-func (s *fanout) tuples(yield func(tuple.Tuple) bool) {
-	for w := range s.workspaces {
-		if !yieldObjects(s.projectsOf(w), func(n int) []tuple.Tuple { return s.project(w, n) }, yield) {
+func (f *fanout) tuples(yield func(tuple.Tuple) bool) {
+	for w := range f.workspaces {
+		if !yieldObjects(f.projectsOf(w), func(n int) []tuple.Tuple { return f.project(w, n) }, yield) {
 			return
 		}
 	}
-	yieldObjects(s.workspaces, s.workspace, yield)
+	yieldObjects(f.workspaces, f.workspace, yield)
 }
 
-func (s *fanout) total() uint64 { return uint64(s.workspaces) * uint64(s.users) * 2 }
+func (f *fanout) total() uint64 { return uint64(f.workspaces) * uint64(f.users) * 2 }
 
 // query returns the n-th query. Its user is always licensed, so the result depends only on project
 // membership.
-func (s *fanout) query(n uint64) Query {
-	d := newAttributeRand(s.seed, int(n))
-	w := d.intN(s.workspaces)
-	q := Query{Object: s.object(w, "workspace", 0), Permission: "open"}
-	if d.float() >= s.allowed {
+func (f *fanout) query(n uint64) Query {
+	d := newAttributeRand(f.seed, int(n))
+	w := d.intN(f.workspaces)
+	q := Query{Object: f.object(w, "workspace", 0), Permission: "open"}
+	if d.float() >= f.allowed {
 		w++
 	}
-	q.Subject = s.user(w, d.intN(s.users))
+	q.Subject = f.user(w, d.intN(f.users))
 	return q
 }
 
-func (s *fanout) listCandidates(q *Query, op Op) (int, func(int) string) {
+func (f *fanout) listCandidates(q *Query, op Op) (int, func(int) string) {
 	if op == ListObjects {
-		return s.workspaces, func(i int) string { return s.object(i, "workspace", 0).ID }
+		return f.workspaces, func(i int) string { return f.object(i, "workspace", 0).ID }
 	}
 	w, _, _, _ := parseID(q.Object.ID)
-	return 2 * s.users, func(i int) string { return s.user(w+i%2, i/2).ID }
+	return 2 * f.users, func(i int) string { return f.user(w+i%2, i/2).ID }
 }
 
-func (s *fanout) tupleSource(int) func(tuple.Object) []tuple.Tuple {
+func (f *fanout) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return cacheTuples(func(o tuple.Object) []tuple.Tuple {
 		w, letter, n, ok := parseID(o.ID)
 		switch {
-		case !ok || w >= s.workspaces:
+		case !ok || w >= f.workspaces:
 			return nil
 		case letter == 'w' && n == 0:
-			return s.workspace(w)
-		case letter == 'p' && n < s.projectsOf(w):
-			return s.project(w, n)
+			return f.workspace(w)
+		case letter == 'p' && n < f.projectsOf(w):
+			return f.project(w, n)
 		}
 		return nil
 	})
 }
 
-func (s *fanout) scratch(object, subject string) tuple.Tuple {
+func (f *fanout) scratch(object, subject string) tuple.Tuple {
 	return tuple.Tuple{Object: tuple.Object{Type: "project", ID: object}, Relation: "member", Subject: tuple.Subject{Type: "user", ID: subject}}
 }

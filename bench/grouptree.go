@@ -61,9 +61,9 @@ func (t *groupTree) leavesBelow(level, n int) (from, to int) {
 }
 
 // leafBelow returns a random innermost group in the subtree of group g.
-func (t *groupTree) leafBelow(g int, d *attributeRand) int {
+func (t *groupTree) leafBelow(g int, r *attributeRand) int {
 	from, to := t.leavesBelow(t.locate(g))
-	return from + d.intN(to-from)
+	return from + r.intN(to-from)
 }
 
 // eachSubgroup yields the groups that group g directly contains.

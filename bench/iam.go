@@ -36,25 +36,25 @@ type iam struct {
 }
 
 func newIAM(p Plan) *iam {
-	s := &iam{seed: p.Seed, orgs: make([]org, p.Parts)}
+	im := &iam{seed: p.Seed, orgs: make([]org, p.Parts)}
 	remaining := p.Tuples
-	for i := range s.orgs {
-		budget := remaining / (len(s.orgs) - i)
+	for i := range im.orgs {
+		budget := remaining / (len(im.orgs) - i)
 		remaining -= budget
-		s.orgs[i] = planOrg(i, budget)
-		s.orgs[i].instances = s.orgs[i].generate(p.Seed, func(tuple.Tuple) bool { return true })
-		s.starts = append(s.starts, s.queryCount)
-		s.queryCount += s.orgs[i].queries()
+		im.orgs[i] = planOrg(i, budget)
+		im.orgs[i].instances = im.orgs[i].generate(p.Seed, func(tuple.Tuple) bool { return true })
+		im.starts = append(im.starts, im.queryCount)
+		im.queryCount += im.orgs[i].queries()
 	}
-	return s
+	return im
 }
 
-func (s *iam) schema() (string, error) { return Schema() }
+func (im *iam) schema() (string, error) { return Schema() }
 
-func (s *iam) tuples(yield func(tuple.Tuple) bool) {
-	for i := range s.orgs {
+func (im *iam) tuples(yield func(tuple.Tuple) bool) {
+	for i := range im.orgs {
 		stopped := false
-		s.orgs[i].generate(s.seed, func(t tuple.Tuple) bool {
+		im.orgs[i].generate(im.seed, func(t tuple.Tuple) bool {
 			stopped = !yield(t)
 			return !stopped
 		})
@@ -64,15 +64,15 @@ func (s *iam) tuples(yield func(tuple.Tuple) bool) {
 	}
 }
 
-func (s *iam) total() uint64 { return s.queryCount }
+func (im *iam) total() uint64 { return im.queryCount }
 
-func (s *iam) query(n uint64) Query {
-	i := sort.Search(len(s.starts), func(i int) bool { return s.starts[i] > n }) - 1
-	return s.orgs[i].query(n - s.starts[i])
+func (im *iam) query(n uint64) Query {
+	i := sort.Search(len(im.starts), func(i int) bool { return im.starts[i] > n }) - 1
+	return im.orgs[i].query(n - im.starts[i])
 }
 
-func (s *iam) listCandidates(q *Query, op Op) (int, func(int) string) {
-	o := &s.orgs[q.part]
+func (im *iam) listCandidates(q *Query, op Op) (int, func(int) string) {
+	o := &im.orgs[q.part]
 	letter, count := o.candidates(q, op)
 	return count, func(i int) string { return id(o.prefix, letter, i) }
 }
@@ -95,9 +95,9 @@ func (o *org) candidates(q *Query, op Op) (letter byte, count int) {
 
 // tupleSource implements generator. This workload cannot generate one object's tuples in isolation, so
 // tupleSource generates and indexes the whole organization.
-func (s *iam) tupleSource(part int) func(tuple.Object) []tuple.Tuple {
+func (im *iam) tupleSource(part int) func(tuple.Object) []tuple.Tuple {
 	byObject := make(map[tuple.Object][]tuple.Tuple)
-	s.orgs[part].generate(s.seed, func(t tuple.Tuple) bool {
+	im.orgs[part].generate(im.seed, func(t tuple.Tuple) bool {
 		byObject[t.Object] = append(byObject[t.Object], t)
 		return true
 	})
@@ -106,7 +106,7 @@ func (s *iam) tupleSource(part int) func(tuple.Object) []tuple.Tuple {
 
 // scratch returns a tuple that grants a role on an instance. Nothing else refers to the instance or the user,
 // so the tuple affects no query.
-func (s *iam) scratch(object, subject string) tuple.Tuple {
+func (im *iam) scratch(object, subject string) tuple.Tuple {
 	return tuple.Tuple{
 		Object:   tuple.Object{Type: "instance", ID: object},
 		Relation: "compute_operator",

@@ -104,28 +104,28 @@ func (r *Result) successShare() float64 {
 	return completed * (1 - float64(r.Invalid)/float64(max(r.Items, 1)))
 }
 
-// result summarizes t for a run of a given duration.
-func (t *stats) result(callers int, took time.Duration) Result {
+// result summarizes st for a run of a given duration.
+func (st *stats) result(callers int, took time.Duration) Result {
 	r := Result{
-		Op:             t.op,
+		Op:             st.op,
 		Callers:        callers,
-		Requests:       t.requests,
-		Items:          t.items,
-		Overloaded:     t.overloaded,
-		Failed:         t.failed,
-		Invalid:        t.invalid,
+		Requests:       st.requests,
+		Items:          st.items,
+		Overloaded:     st.overloaded,
+		Failed:         st.failed,
+		Invalid:        st.invalid,
 		Seconds:        took.Seconds(),
-		PerSecond:      float64(t.requests) / took.Seconds(),
-		ItemsPerSecond: float64(t.items) / took.Seconds(),
-		Latency:        latencyOf(t.times),
-		times:          t.times,
-		firstTimes:     t.first,
+		PerSecond:      float64(st.requests) / took.Seconds(),
+		ItemsPerSecond: float64(st.items) / took.Seconds(),
+		Latency:        latencyOf(st.times),
+		times:          st.times,
+		firstTimes:     st.first,
 	}
-	if t.decided > 0 {
-		r.AllowedShare = float64(t.allowed) / float64(t.decided)
+	if st.decided > 0 {
+		r.AllowedShare = float64(st.allowed) / float64(st.decided)
 	}
-	if t.first != nil {
-		first := latencyOf(t.first)
+	if st.first != nil {
+		first := latencyOf(st.first)
 		r.First = &first
 	}
 	return r
@@ -133,9 +133,9 @@ func (t *stats) result(callers int, took time.Duration) Result {
 
 // summarize merges the statistics of all callers into the result of a run. callers[i][k] holds the
 // statistics of caller i for the k-th operation of the mix.
-func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timeline, isPartial bool) Result {
-	took := time.Since(p.start)
-	if p.due != nil && !isPartial {
+func (l *Load) summarize(sched *schedule, callers [][]*stats, responseTimes *timeline, isPartial bool) Result {
+	took := time.Since(sched.start)
+	if sched.due != nil && !isPartial {
 		// The last request is due 1/rate before the planned end. If it finishes early, use the planned
 		// duration, or the measured rate would be too high.
 		took = max(took, time.Duration(l.dueTime(l.arrivals())))
@@ -149,17 +149,17 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timelin
 			parts[i].merge(c[i])
 		}
 	}
-	unsent := p.unsent(parts, took)
+	unsent := sched.unsent(parts, took)
 	for _, part := range parts {
 		all.merge(part)
 	}
 
 	r := all.result(l.Callers, took)
-	r.Start = p.start.UTC()
+	r.Start = sched.start.UTC()
 	r.Partial = isPartial
 	r.observations = all.sample.observations()
 	r.Timeline = responseTimes.intervals(took)
-	r.late = p.late.Load()
+	r.late = sched.late.Load()
 	r.sent = all.decided
 
 	// Report a stall only if it is more than ten times the 10th percentile latency.
@@ -185,7 +185,7 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, responseTimes *timelin
 	if l.Rate > 0 {
 		r.Offered = l.Rate
 		r.Unsent = unsent
-		r.Behind = p.behind(unsent)
+		r.Behind = sched.behind(unsent)
 	}
 	return r
 }

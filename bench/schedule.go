@@ -43,17 +43,17 @@ const dueQueueSize = 1 << 12
 
 // begin starts the clock and returns the schedule of a run. Its timer and goroutine end with ctx.
 func (l *Load) begin(ctx context.Context) *schedule {
-	p := &schedule{load: *l, start: time.Now(), end: make(chan struct{})}
-	p.remaining.Store(l.Requests)
+	s := &schedule{load: *l, start: time.Now(), end: make(chan struct{})}
+	s.remaining.Store(l.Requests)
 	if l.Duration > 0 {
-		timer := time.AfterFunc(l.Duration, func() { close(p.end) })
+		timer := time.AfterFunc(l.Duration, func() { close(s.end) })
 		context.AfterFunc(ctx, func() { timer.Stop() })
 	}
 	if l.Rate > 0 {
-		p.due = make(chan int64, dueQueueSize)
-		go p.feed(ctx, l.arrivals())
+		s.due = make(chan int64, dueQueueSize)
+		go s.feed(ctx, l.arrivals())
 	}
-	return p
+	return s
 }
 
 // arrivals returns the number of requests in an open loop.

@@ -114,7 +114,7 @@ func (s *social) audience(letter byte, n int) audience {
 }
 
 // user returns the number of the i-th user in the audience.
-func (c *audience) user(i int) int { return int(c.order.apply(uint64(i)))*communities + c.community }
+func (a *audience) user(i int) int { return int(a.order.apply(uint64(i)))*communities + a.community }
 
 func (s *social) follower(profile, i int) int {
 	c := s.audience('r', profile)
@@ -135,38 +135,38 @@ func (s *social) outerCircle(n int) int {
 }
 
 func (s *social) circle(n int) []tuple.Tuple {
-	p := objectTuples{object: s.object("circle", 'c', n)}
+	t := objectTuples{object: s.object("circle", 'c', n)}
 	members := s.audience('c', n)
 	for i := range s.members.size(n) {
-		p.add("member", s.user(members.user(i)))
+		t.add("member", s.user(members.user(i)))
 	}
 	// Add the inner circles. Only two circles can have n as their outer circle.
 	inner := n/communities*2*communities + n%communities
 	for _, inner := range []int{inner, inner + communities} {
 		if inner > n && inner < s.circles && s.outerCircle(inner) == n {
-			p.add("member", userset(s.object("circle", 'c', inner)))
+			t.add("member", userset(s.object("circle", 'c', inner)))
 		}
 	}
-	return p.tuples
+	return t.tuples
 }
 
 func (s *social) profile(n int) []tuple.Tuple {
-	p := objectTuples{object: s.object("profile", 'r', n)}
-	p.add("owner", s.user(n))
+	t := objectTuples{object: s.object("profile", 'r', n)}
+	t.add("owner", s.user(n))
 	followers := s.audience('r', n)
 	for i := range s.followers.size(n) {
 		u := s.user(followers.user(i))
-		p.add("follower", u)
+		t.add("follower", u)
 		if i < s.blockedCount(n) {
-			p.add("blocked", u)
+			t.add("blocked", u)
 		}
 	}
-	return p.tuples
+	return t.tuples
 }
 
 // skewed returns a random number below n. Small numbers are more likely than large ones.
-func (s *social) skewed(n int, d *attributeRand) int {
-	return int(float64(n) * math.Pow(d.float(), 1/(1-s.skew)))
+func (s *social) skewed(n int, r *attributeRand) int {
+	return int(float64(n) * math.Pow(r.float(), 1/(1-s.skew)))
 }
 
 // postGrants returns who is related to post n: its author, two tagged followers, and a circle that can read
@@ -189,18 +189,18 @@ func (s *social) postGrants(n int) (author int, tagged [2]int, audience int) {
 
 // untruncatedTuples returns all tuples of post n, even if they exceed the tuple budget.
 func (s *social) untruncatedTuples(n int) []tuple.Tuple {
-	p := objectTuples{object: s.object("post", 'p', n)}
+	t := objectTuples{object: s.object("post", 'p', n)}
 	author, tagged, audience := s.postGrants(n)
-	p.add("author", asSubject(s.object("profile", 'r', author)))
+	t.add("author", asSubject(s.object("profile", 'r', author)))
 	for _, u := range tagged {
 		if u >= 0 {
-			p.addNew("tagged", s.user(u))
+			t.addNew("tagged", s.user(u))
 		}
 	}
 	if audience >= 0 {
-		p.add("audience", userset(s.object("circle", 'c', audience)))
+		t.add("audience", userset(s.object("circle", 'c', audience)))
 	}
-	return p.tuples
+	return t.tuples
 }
 
 // post returns the tuples of post n. The last post is truncated to fit the tuple budget.

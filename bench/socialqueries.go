@@ -23,16 +23,16 @@ func (s *social) query(n uint64) Query {
 
 // reader returns a random user who was granted a permission on a post, usually as a follower of the
 // author. The user may still be blocked.
-func (s *social) reader(post int, permission string, d *attributeRand) int {
+func (s *social) reader(post int, permission string, r *attributeRand) int {
 	author, tagged, audience := s.postGrants(post)
 	switch {
-	case permission == "comment" || d.oneIn(10):
+	case permission == "comment" || r.oneIn(10):
 		return tagged[0]
-	case audience >= 0 && d.oneIn(2):
+	case audience >= 0 && r.oneIn(2):
 		members := s.audience('c', audience)
-		return members.user(d.intN(s.members.size(audience)))
+		return members.user(r.intN(s.members.size(audience)))
 	}
-	return s.follower(author, d.intN(s.followers.size(author)))
+	return s.follower(author, r.intN(s.followers.size(author)))
 }
 
 func (s *social) listCandidates(_ *Query, op Op) (int, func(int) string) {

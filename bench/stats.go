@@ -50,96 +50,96 @@ type stats struct {
 }
 
 func newStats(op Op, sample sample) *stats {
-	t := &stats{op: op, times: newTimes(), sample: sample}
+	st := &stats{op: op, times: newTimes(), sample: sample}
 	if op == ListObjects || op == ListSubjects {
-		t.first = newTimes()
+		st.first = newTimes()
 	}
-	return t
+	return st
 }
 
 // recordResponse records that a request with n items has just completed. Latency is measured from the
 // request's due time.
-func (t *stats) recordResponse(due time.Time, n int) {
-	t.latency = time.Since(due)
-	record(t.times, t.latency)
-	t.timeline.record(due, t.latency)
-	t.requests++
-	t.items += int64(n)
+func (st *stats) recordResponse(due time.Time, n int) {
+	st.latency = time.Since(due)
+	record(st.times, st.latency)
+	st.timeline.record(due, st.latency)
+	st.requests++
+	st.items += int64(n)
 }
 
 // recordUnanswered records the latency of a request that was still waiting when the run ended. Omitting it
 // would make a stalled server look faster.
-func (t *stats) recordUnanswered(waited time.Duration) {
-	record(t.times, waited)
-	if t.first != nil {
-		record(t.first, waited)
+func (st *stats) recordUnanswered(waited time.Duration) {
+	record(st.times, waited)
+	if st.first != nil {
+		record(st.first, waited)
 	}
 }
 
-// countError increments counter, which is one of the error counts of t.
-func (t *stats) countError(counter *int64) {
+// countError increments counter, which is one of the error counts of st.
+func (st *stats) countError(counter *int64) {
 	*counter++
-	t.timeline.progress.errors.Add(1)
+	st.timeline.progress.errors.Add(1)
 }
 
 // countDecision counts the decision of one check. Echoes decide nothing and are not counted.
-func (t *stats) countDecision(d pb.Decision) {
-	if t.op.IsEcho() {
+func (st *stats) countDecision(d pb.Decision) {
+	if st.op.IsEcho() {
 		return
 	}
-	t.decided++
+	st.decided++
 	if d == pb.Decision_DECISION_ALLOWED {
-		t.allowed++
+		st.allowed++
 	}
 }
 
 // recordCheck records the decision for one query in the most recent response.
-func (t *stats) recordCheck(q *Query, d pb.Decision, work *pb.Cost) {
-	t.countDecision(d)
-	if t.costs != nil && !t.op.IsEcho() {
-		t.costs.record(q, t.latency, d, q.detail.recordWork(work), "")
+func (st *stats) recordCheck(q *Query, d pb.Decision, work *pb.Cost) {
+	st.countDecision(d)
+	if st.costs != nil && !st.op.IsEcho() {
+		st.costs.record(q, st.latency, d, q.detail.recordWork(work), "")
 	}
 }
 
 // tolerates reports whether the run can continue after a check fails with this code. Recorded traffic may
 // contain invalid queries, which are only counted. Generated queries must never fail.
-func (t *stats) tolerates(code codes.Code) bool {
-	return t.costs != nil && (code == codes.InvalidArgument || code == codes.FailedPrecondition)
+func (st *stats) tolerates(code codes.Code) bool {
+	return st.costs != nil && (code == codes.InvalidArgument || code == codes.FailedPrecondition)
 }
 
 // recordRejection records that one query in the most recent response failed with a tolerated error.
-func (t *stats) recordRejection(q *Query, message string) {
-	t.countError(&t.invalid)
-	t.countDecision(pb.Decision_DECISION_UNSPECIFIED)
-	t.costs.record(q, t.latency, pb.Decision_DECISION_UNSPECIFIED, false, message)
+func (st *stats) recordRejection(q *Query, message string) {
+	st.countError(&st.invalid)
+	st.countDecision(pb.Decision_DECISION_UNSPECIFIED)
+	st.costs.record(q, st.latency, pb.Decision_DECISION_UNSPECIFIED, false, message)
 }
 
 // handleCheckError handles the error of a single check. If the error is tolerated, it records the check as
 // invalid and returns nil. It returns any other error unchanged.
-func (t *stats) handleCheckError(q *Query, due time.Time, err error) error {
+func (st *stats) handleCheckError(q *Query, due time.Time, err error) error {
 	s := failover.Status(err)
-	if !t.tolerates(s.Code()) {
+	if !st.tolerates(s.Code()) {
 		return err
 	}
-	t.recordResponse(due, 1)
-	t.recordRejection(q, s.Message())
+	st.recordResponse(due, 1)
+	st.recordRejection(q, s.Message())
 	return nil
 }
 
-// merge adds o to t.
-func (t *stats) merge(o *stats) {
-	t.times.Merge(o.times)
-	if o.first != nil && t.first != nil {
-		t.first.Merge(o.first)
+// merge adds o to st.
+func (st *stats) merge(o *stats) {
+	st.times.Merge(o.times)
+	if o.first != nil && st.first != nil {
+		st.first.Merge(o.first)
 	}
-	t.requests += o.requests
-	t.items += o.items
-	t.decided += o.decided
-	t.allowed += o.allowed
-	t.overloaded += o.overloaded
-	t.failed += o.failed
-	t.invalid += o.invalid
-	t.sample.groups = append(t.sample.groups, o.sample.groups...)
+	st.requests += o.requests
+	st.items += o.items
+	st.decided += o.decided
+	st.allowed += o.allowed
+	st.overloaded += o.overloaded
+	st.failed += o.failed
+	st.invalid += o.invalid
+	st.sample.groups = append(st.sample.groups, o.sample.groups...)
 }
 
 // An Observation is a query together with the decision that the server returned for it.

@@ -53,7 +53,7 @@ func newStreamCaller(l *Load, conn *route, source *Source, tally *stats) *stream
 	return c
 }
 
-func (c *streamCaller) run(ctx context.Context, p *schedule) error {
+func (c *streamCaller) run(ctx context.Context, sched *schedule) error {
 	defer func() {
 		for _, s := range c.slots {
 			if s.busy {
@@ -64,7 +64,7 @@ func (c *streamCaller) run(ctx context.Context, p *schedule) error {
 	c.route.begin()
 	for {
 		answered := c.tally.requests
-		err := c.runStream(ctx, p)
+		err := c.runStream(ctx, sched)
 		if err != nil && ctx.Err() == nil {
 			c.tally.countError(&c.tally.failed)
 		}
@@ -83,7 +83,7 @@ func (c *streamCaller) run(ctx context.Context, p *schedule) error {
 
 // runStream opens a stream and uses it until the run ends or the stream fails. It first resends the requests
 // that an earlier stream left unanswered, which keep their due times.
-func (c *streamCaller) runStream(ctx context.Context, p *schedule) error {
+func (c *streamCaller) runStream(ctx context.Context, s *schedule) error {
 	var unanswered []*pb.StreamCheckRequest
 	c.closed = false
 	c.free = make(chan int, len(c.slots))
@@ -114,13 +114,13 @@ func (c *streamCaller) runStream(ctx context.Context, p *schedule) error {
 	for _, message := range unanswered {
 		_ = stream.Send(message) // c.receive reports the stream's error
 	}
-	c.send(ctx, stream, p)
+	c.send(ctx, stream, s)
 	receiver.Wait()
 	return failed
 }
 
 // send sends requests until the run ends or the stream fails. Stream errors are reported by c.receive.
-func (c *streamCaller) send(ctx context.Context, stream checkStream, p *schedule) {
+func (c *streamCaller) send(ctx context.Context, stream checkStream, sched *schedule) {
 	for {
 		var i int
 		select {
@@ -133,7 +133,7 @@ func (c *streamCaller) send(ctx context.Context, stream checkStream, p *schedule
 			s.queries[k] = c.source.Next()
 		}
 		message := c.message(uint64(i), s)
-		due, ok := p.next(ctx)
+		due, ok := sched.next(ctx)
 		c.mu.Lock()
 		s.due = due
 		s.busy = ok

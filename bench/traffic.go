@@ -46,9 +46,9 @@ const (
 )
 
 // recordWork records the cost that a response reported, and reports whether the response came from the cache.
-func (d *detail) recordWork(w *pb.Cost) (isCached bool) {
-	reads := int64(w.GetReads())
-	if reads == 0 && w.GetSteps() == 0 {
+func (d *detail) recordWork(cost *pb.Cost) (isCached bool) {
+	reads := int64(cost.GetReads())
+	if reads == 0 && cost.GetSteps() == 0 {
 		reads = onlyCached
 	}
 	storeMax(&d.reads, reads)

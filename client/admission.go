@@ -26,24 +26,24 @@ const (
 	granted
 )
 
-// admit runs a check and classifies the outcome. The check r and the error err both come from the
+// admit runs a check and classifies the outcome. The check and the error both come from the
 // application's rule. If the rule failed, no check is sent.
-func admit(ctx context.Context, c Checker, r Check, err error) admission {
+func admit(ctx context.Context, c Checker, check Check, err error) admission {
 	switch {
 	case isInvalidID(err):
 		return invalid
 	case err != nil:
 		logUndecided(ctx, err)
 		return undecided
-	case r.Subject.ID == "":
+	case check.Subject.ID == "":
 		return anonymous
-	case !tuple.ValidID(r.Object.ID), !tuple.ValidID(r.Subject.ID):
+	case !tuple.ValidID(check.Object.ID), !tuple.ValidID(check.Subject.ID):
 		return invalid
 	}
-	allowed, err := c.Check(ctx, r)
+	allowed, err := c.Check(ctx, check)
 	switch {
 	case err != nil:
-		logUndecided(ctx, err, "object", r.Object, "permission", r.Permission, "subject", r.Subject)
+		logUndecided(ctx, err, "object", check.Object, "permission", check.Permission, "subject", check.Subject)
 		return undecided
 	case allowed:
 		return granted

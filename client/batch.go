@@ -99,7 +99,7 @@ func newBatcher(c *Client) *batcher {
 //
 // If no call is in flight for key, there is nothing to wait for, and the returned batch is nil. The caller
 // must then send the check on its own, and call callEnded afterward.
-func (b *batcher) join(key batchKey, r *Check, contextJSON string) (*batchQueue, *batch, int) {
+func (b *batcher) join(key batchKey, check *Check, contextJSON string) (*batchQueue, *batch, int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	queue := b.queues[key]
@@ -109,12 +109,12 @@ func (b *batcher) join(key batchKey, r *Check, contextJSON string) (*batchQueue,
 		return queue, nil, 0
 	}
 	if queue.open == nil {
-		t := &batch{queue: queue, request: batchRequests.Get().(*batchRequest), done: make(chan struct{})}
-		t.timer = time.AfterFunc(maxBatchWait, func() { b.expire(t) })
-		queue.open = t
+		merged := &batch{queue: queue, request: batchRequests.Get().(*batchRequest), done: make(chan struct{})}
+		merged.timer = time.AfterFunc(maxBatchWait, func() { b.expire(merged) })
+		queue.open = merged
 	}
 	t := queue.open
-	i := t.add(r, contextJSON)
+	i := t.add(check, contextJSON)
 	if t.size == maxBatchItems {
 		go b.send(queue.closeBatch())
 	}
@@ -122,16 +122,16 @@ func (b *batcher) join(key batchKey, r *Check, contextJSON string) (*batchQueue,
 }
 
 // add appends a check to the batch's request message, and returns its index.
-func (b *batch) add(r *Check, contextJSON string) int {
+func (b *batch) add(check *Check, contextJSON string) int {
 	i := b.size
 	b.size++
 	p := &b.request.parts[i]
-	p.object.Type = r.Object.Type
-	p.object.Id = r.Object.ID
-	p.subject.Type = r.Subject.Type
-	p.subject.Id = r.Subject.ID
-	p.subject.Relation = r.Subject.Relation
-	p.item.Permission = r.Permission
+	p.object.Type = check.Object.Type
+	p.object.Id = check.Object.ID
+	p.subject.Type = check.Subject.Type
+	p.subject.Id = check.Subject.ID
+	p.subject.Relation = check.Subject.Relation
+	p.item.Permission = check.Permission
 	p.item.ContextJson = contextJSON
 	return i
 }
@@ -145,16 +145,16 @@ func (q *batchQueue) closeBatch() *batch {
 	return t
 }
 
-// expire is called when the batch t has waited for maxBatchWait. If t has not been sent yet, expire sends it
+// expire is called when the batch merged has waited for maxBatchWait. If merged has not been sent yet, expire sends it
 // and starts a new queue, so that later checks do not wait for the slow calls in the old queue.
-func (b *batcher) expire(t *batch) {
+func (b *batcher) expire(merged *batch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if slow := t.queue; slow.open == t {
+	if slow := merged.queue; slow.open == merged {
 		slow.open = nil
-		t.queue = &batchQueue{key: slow.key, inFlight: 1}
-		b.queues[slow.key] = t.queue
-		go b.send(t)
+		merged.queue = &batchQueue{key: slow.key, inFlight: 1}
+		b.queues[slow.key] = merged.queue
+		go b.send(merged)
 	}
 }
 
@@ -184,30 +184,30 @@ func (b *batcher) finishCall(queue *batchQueue) *batch {
 	return nil
 }
 
-// send sends t. It then keeps sending the next batch of the same queue, as long as one is ready.
-func (b *batcher) send(t *batch) {
-	for t != nil {
-		m := &t.request.message
-		m.Tenant = t.queue.key.tenant
-		m.Consistency = t.queue.key.consistency.message()
-		m.Items = t.request.items[:t.size]
+// send sends merged. It then keeps sending the next batch of the same queue, as long as one is ready.
+func (b *batcher) send(merged *batch) {
+	for merged != nil {
+		m := &merged.request.message
+		m.Tenant = merged.queue.key.tenant
+		m.Consistency = merged.queue.key.consistency.message()
+		m.Items = merged.request.items[:merged.size]
 		ctx := b.ctx
 		if b.client.config.hasCallers() {
-			ctx = context.WithValue(ctx, callerKey{}, caller{key: t.queue.key.key})
+			ctx = context.WithValue(ctx, callerKey{}, caller{key: merged.queue.key.key})
 		}
-		policy := b.client.queryPolicy(t.queue.key.consistency)
+		policy := b.client.queryPolicy(merged.queue.key.consistency)
 		policy.IsMerged = true
 		reply, err := b.client.read(ctx, policy, pb.PermissionService_BatchCheck_FullMethodName, m, new(pb.BatchCheckResponse))
-		batchRequests.Put(t.request)
-		t.err = err
+		batchRequests.Put(merged.request)
+		merged.err = err
 		if err == nil {
-			t.setResults(reply.(*pb.BatchCheckResponse))
+			merged.setResults(reply.(*pb.BatchCheckResponse))
 		}
-		close(t.done)
+		close(merged.done)
 		// Yield to the callers that have just received their results, so that their next checks can join the
 		// open batch.
 		runtime.Gosched()
-		t = b.finishCall(t.queue)
+		merged = b.finishCall(merged.queue)
 	}
 }
 

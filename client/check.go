@@ -55,7 +55,7 @@ type CheckResult struct {
 }
 
 // Allowed reports whether the decision is Allowed. It returns false for Conditional.
-func (a CheckResult) Allowed() bool { return a.Decision == Allowed }
+func (r CheckResult) Allowed() bool { return r.Decision == Allowed }
 
 // A checkMessage holds a request message together with its object and subject, so that they take a single
 // allocation.
@@ -65,22 +65,22 @@ type checkMessage struct {
 	subject pb.Subject
 }
 
-func (c *Client) checkMessage(r *Check, consistency Consistency) (*pb.CheckRequest, error) {
+func (c *Client) checkMessage(check *Check, consistency Consistency) (*pb.CheckRequest, error) {
 	m := &checkMessage{}
-	m.object.Type = r.Object.Type
-	m.object.Id = r.Object.ID
-	m.subject.Type = r.Subject.Type
-	m.subject.Id = r.Subject.ID
-	m.subject.Relation = r.Subject.Relation
-	m.request.Tenant = c.tenant(r.Tenant)
+	m.object.Type = check.Object.Type
+	m.object.Id = check.Object.ID
+	m.subject.Type = check.Subject.Type
+	m.subject.Id = check.Subject.ID
+	m.subject.Relation = check.Subject.Relation
+	m.request.Tenant = c.tenant(check.Tenant)
 	m.request.Object = &m.object
-	m.request.Permission = r.Permission
+	m.request.Permission = check.Permission
 	m.request.Subject = &m.subject
-	m.request.ContextualTuples = tuplepb.Tuples(r.ContextualTuples)
-	m.request.ContextualRelations = r.ContextualRelations
+	m.request.ContextualTuples = tuplepb.Tuples(check.ContextualTuples)
+	m.request.ContextualRelations = check.ContextualRelations
 	m.request.Consistency = consistency.message()
 	var err error
-	m.request.ContextJson, err = contextText("context_json", r.Context)
+	m.request.ContextJson, err = contextText("context_json", check.Context)
 	return &m.request, err
 }
 
@@ -93,7 +93,7 @@ func (c *Client) Check(ctx context.Context, check Check) (bool, error) {
 
 // Decide is like [Client.Check], but returns the full result, which distinguishes a conditional decision from
 // a denial and includes the consistency token.
-func (c *Client) Decide(ctx context.Context, r Check) (CheckResult, error) {
+func (c *Client) Decide(ctx context.Context, check Check) (CheckResult, error) {
 	var who caller
 	if c.config.hasCallers() && !c.config.defersKey() {
 		var cancel context.CancelFunc
@@ -106,8 +106,8 @@ func (c *Client) Decide(ctx context.Context, r Check) (CheckResult, error) {
 		ctx = context.WithValue(ctx, callerKey{}, who)
 	}
 	var result CheckResult
-	err := c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (_ string, err error) {
-		result, err = c.checkAt(ctx, &r, who, consistency)
+	err := c.withWriteToken(check.Tenant, check.Consistency, func(consistency Consistency) (_ string, err error) {
+		result, err = c.checkAt(ctx, &check, who, consistency)
 		return result.ConsistencyToken, err
 	})
 	if err != nil {
@@ -116,20 +116,20 @@ func (c *Client) Decide(ctx context.Context, r Check) (CheckResult, error) {
 	return result, nil
 }
 
-// checkAt sends the check r with the given consistency, merged with concurrent checks if possible.
-func (c *Client) checkAt(ctx context.Context, r *Check, who caller, consistency Consistency) (CheckResult, error) {
-	contextJSON, err := contextText("context_json", r.Context)
+// checkAt sends a check with the given consistency, merged with concurrent checks if possible.
+func (c *Client) checkAt(ctx context.Context, check *Check, who caller, consistency Consistency) (CheckResult, error) {
+	contextJSON, err := contextText("context_json", check.Context)
 	if err != nil {
 		return CheckResult{}, err
 	}
-	if c.merging && len(who.headers) == 0 && c.isConnected() && mergeable(ctx, r, contextJSON) {
-		return c.checkMerged(ctx, r, batchKey{c.tenant(r.Tenant), who.key, consistency}, contextJSON)
+	if c.merging && len(who.headers) == 0 && c.isConnected() && mergeable(ctx, check, contextJSON) {
+		return c.checkMerged(ctx, check, batchKey{c.tenant(check.Tenant), who.key, consistency}, contextJSON)
 	}
-	return c.checkUnbatched(ctx, r, consistency)
+	return c.checkUnbatched(ctx, check, consistency)
 }
 
 func checkResultFrom(p *pb.CheckResponse) (CheckResult, error) {
-	a := CheckResult{
+	r := CheckResult{
 		Decision:         decisionFrom(p.GetDecision()),
 		MissingContext:   p.GetMissingContext(),
 		Steps:            int(p.GetCost().GetSteps()),
@@ -137,7 +137,7 @@ func checkResultFrom(p *pb.CheckResponse) (CheckResult, error) {
 		ConsistencyToken: p.GetConsistencyToken(),
 		DecisionTime:     p.GetDecisionTime().AsTime(),
 	}
-	return a, a.Decision.requireKnown()
+	return r, r.Decision.requireKnown()
 }
 
 // requireKnown returns an error if d is NoDecision. This also catches unrecognized decisions from a newer

@@ -178,32 +178,32 @@ func collect[T any](list iter.Seq2[T, error]) (all []T, err error) {
 
 // ListObjects is like [Client.ListObjectsPage], but yields the results as they arrive. If info is not nil, it
 // is updated after each message from the server.
-func (in Internal) ListObjects(ctx context.Context, r ObjectQuery, info *PageInfo) iter.Seq2[ListResult, error] {
+func (in Internal) ListObjects(ctx context.Context, q ObjectQuery, info *PageInfo) iter.Seq2[ListResult, error] {
 	c := in.client
-	contextJSON, err := contextText("context_json", r.Context)
+	contextJSON, err := contextText("context_json", q.Context)
 	if err != nil {
 		return errorSeq[ListResult](err)
 	}
 
 	return list(ctx, c, listStream[pb.ListObjectsResponse, ListResult]{
-		tenant:      r.Tenant,
-		consistency: r.Consistency,
-		cursor:      r.Cursor,
-		limit:       r.Limit,
+		tenant:      q.Tenant,
+		consistency: q.Consistency,
+		cursor:      q.Cursor,
+		limit:       q.Limit,
 		page:        info,
 		isQuery:     true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListObjects(ctx, &pb.ListObjectsRequest{
-				Tenant:              c.tenant(r.Tenant),
-				Type:                r.Type,
-				Permission:          r.Permission,
-				Subject:             tuplepb.Subject(r.Subject),
+				Tenant:              c.tenant(q.Tenant),
+				Type:                q.Type,
+				Permission:          q.Permission,
+				Subject:             tuplepb.Subject(q.Subject),
 				ContextJson:         contextJSON,
-				ContextualTuples:    tuplepb.Tuples(r.ContextualTuples),
-				ContextualRelations: r.ContextualRelations,
-				IdPrefix:            r.IDPrefix,
-				IncludeConditional:  r.IncludeConditional,
-				IncludeErrors:       r.IncludeErrors,
+				ContextualTuples:    tuplepb.Tuples(q.ContextualTuples),
+				ContextualRelations: q.ContextualRelations,
+				IdPrefix:            q.IDPrefix,
+				IncludeConditional:  q.IncludeConditional,
+				IncludeErrors:       q.IncludeErrors,
 				Consistency:         position.consistency.message(),
 				Limit:               position.limit,
 				Cursor:              position.cursor,
@@ -214,7 +214,7 @@ func (in Internal) ListObjects(ctx context.Context, r ObjectQuery, info *PageInf
 		},
 		result: func(m *pb.ListObjectsResponse, i int, out *ListResult) error {
 			o := m.GetObjects()[i]
-			return out.decode(o.GetId(), o.GetDecision(), o.GetMissingContext(), o.GetError(), r.IncludeErrors)
+			return out.decode(o.GetId(), o.GetDecision(), o.GetMissingContext(), o.GetError(), q.IncludeErrors)
 		},
 	})
 }
@@ -243,18 +243,18 @@ func (c *Client) ListSubjectsPage(ctx context.Context, q SubjectQuery) (ListPage
 
 // ListSubjects is like [Client.ListSubjects]. If info is not nil, it is updated after each message from the
 // server.
-func (in Internal) ListSubjects(ctx context.Context, r SubjectQuery, info *PageInfo) iter.Seq2[ListResult, error] {
+func (in Internal) ListSubjects(ctx context.Context, q SubjectQuery, info *PageInfo) iter.Seq2[ListResult, error] {
 	c := in.client
-	contextJSON, err := contextText("context_json", r.Context)
+	contextJSON, err := contextText("context_json", q.Context)
 	if err != nil {
 		return errorSeq[ListResult](err)
 	}
 
 	return list(ctx, c, listStream[pb.ListSubjectsResponse, ListResult]{
-		tenant:      r.Tenant,
-		consistency: r.Consistency,
-		cursor:      r.Cursor,
-		limit:       r.Limit,
+		tenant:      q.Tenant,
+		consistency: q.Consistency,
+		cursor:      q.Cursor,
+		limit:       q.Limit,
 		page:        info,
 		isQuery:     true,
 		open: func(ctx context.Context, conn *grpc.ClientConn, position listPosition) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
@@ -262,16 +262,16 @@ func (in Internal) ListSubjects(ctx context.Context, r SubjectQuery, info *PageI
 			// cannot be paginated.
 			anySize := grpc.MaxCallRecvMsgSize(math.MaxInt32)
 			return pb.NewPermissionServiceClient(conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
-				Tenant:             c.tenant(r.Tenant),
-				Object:             tuplepb.Object(r.Object),
-				Permission:         r.Permission,
-				SubjectType:        r.SubjectType,
-				SubjectRelation:    r.SubjectRelation,
-				IdPrefix:           r.IDPrefix,
+				Tenant:             c.tenant(q.Tenant),
+				Object:             tuplepb.Object(q.Object),
+				Permission:         q.Permission,
+				SubjectType:        q.SubjectType,
+				SubjectRelation:    q.SubjectRelation,
+				IdPrefix:           q.IDPrefix,
 				ContextJson:        contextJSON,
-				ContextualTuples:   tuplepb.Tuples(r.ContextualTuples),
-				IncludeConditional: r.IncludeConditional,
-				IncludeErrors:      r.IncludeErrors,
+				ContextualTuples:   tuplepb.Tuples(q.ContextualTuples),
+				IncludeConditional: q.IncludeConditional,
+				IncludeErrors:      q.IncludeErrors,
 				Consistency:        position.consistency.message(),
 				Limit:              position.limit,
 				Cursor:             position.cursor,
@@ -283,7 +283,7 @@ func (in Internal) ListSubjects(ctx context.Context, r SubjectQuery, info *PageI
 		result: func(m *pb.ListSubjectsResponse, i int, out *ListResult) error {
 			s := m.GetSubjects()[i]
 			out.ExcludedIDs = s.GetExcludedIds()
-			return out.decode(s.GetId(), s.GetDecision(), s.GetMissingContext(), s.GetError(), r.IncludeErrors)
+			return out.decode(s.GetId(), s.GetDecision(), s.GetMissingContext(), s.GetError(), q.IncludeErrors)
 		},
 	})
 }

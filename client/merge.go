@@ -43,13 +43,13 @@ const maxMergedText = 8 << 10
 //
 //   - it has gRPC metadata or contextual tuples, which would apply to the whole batch; or
 //   - it is too large or contains invalid UTF-8, which could fail the whole batch.
-func mergeable(ctx context.Context, r *Check, contextJSON string) bool {
-	if len(r.ContextualTuples) > 0 || len(r.ContextualRelations) > 0 || !utf8.ValidString(r.Tenant) {
+func mergeable(ctx context.Context, check *Check, contextJSON string) bool {
+	if len(check.ContextualTuples) > 0 || len(check.ContextualRelations) > 0 || !utf8.ValidString(check.Tenant) {
 		return false
 	}
 	size := 0
 	for _, s := range [...]string{
-		r.Object.Type, r.Object.ID, r.Permission, r.Subject.Type, r.Subject.ID, r.Subject.Relation, contextJSON,
+		check.Object.Type, check.Object.ID, check.Permission, check.Subject.Type, check.Subject.ID, check.Subject.Relation, contextJSON,
 	} {
 		size += len(s)
 		if size > maxMergedText || !utf8.ValidString(s) {
@@ -63,12 +63,12 @@ func mergeable(ctx context.Context, r *Check, contextJSON string) bool {
 // checkMerged sends a check in a batch with concurrent checks. If the batch returns no decision for the
 // check, checkMerged retries it individually. The retry is needed because the server skips expensive checks
 // in a merged batch, and because another caller's check may have failed the batch.
-func (c *Client) checkMerged(ctx context.Context, r *Check, key batchKey, contextJSON string) (CheckResult, error) {
+func (c *Client) checkMerged(ctx context.Context, check *Check, key batchKey, contextJSON string) (CheckResult, error) {
 	started := time.Now()
-	queue, b, i := c.batcher.join(key, r, contextJSON)
+	queue, b, i := c.batcher.join(key, check, contextJSON)
 	if b == nil {
 		defer c.batcher.callEnded(queue)
-		return c.checkUnbatched(ctx, r, key.consistency)
+		return c.checkUnbatched(ctx, check, key.consistency)
 	}
 
 	// A batch ignores the deadlines of its individual checks, so an unresponsive edge could use up all of
@@ -81,7 +81,7 @@ func (c *Client) checkMerged(ctx context.Context, r *Check, key batchKey, contex
 	select {
 	case <-b.done:
 	case <-halfTime:
-		return c.checkUnbatched(ctx, r, key.consistency)
+		return c.checkUnbatched(ctx, check, key.consistency)
 	case <-ctx.Done():
 		return CheckResult{}, c.finalError(ctx, errorOf("", ctx.Err()))
 	}
@@ -98,12 +98,12 @@ func (c *Client) checkMerged(ctx context.Context, r *Check, key batchKey, contex
 	if b.err != nil && (ctx.Err() != nil || c.pool.Context().Err() != nil) {
 		return CheckResult{}, errorOf("", b.err)
 	}
-	return c.checkUnbatched(ctx, r, key.consistency)
+	return c.checkUnbatched(ctx, check, key.consistency)
 }
 
 // checkUnbatched sends a check in a call of its own.
-func (c *Client) checkUnbatched(ctx context.Context, r *Check, consistency Consistency) (CheckResult, error) {
-	message, err := c.checkMessage(r, consistency)
+func (c *Client) checkUnbatched(ctx context.Context, check *Check, consistency Consistency) (CheckResult, error) {
+	message, err := c.checkMessage(check, consistency)
 	if err != nil {
 		return CheckResult{}, err
 	}

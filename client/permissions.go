@@ -40,8 +40,8 @@ func (c *Client) ListPermissions(ctx context.Context, q PermissionQuery) ([]stri
 // ListPermissionsPage is like [Client.ListPermissions], but also returns each decision, the consistency
 // token, and the number of omitted conditional results. The ID of each result is the permission's name. All
 // permissions fit on one page.
-func (c *Client) ListPermissionsPage(ctx context.Context, r PermissionQuery) (ListPage, error) {
-	contextJSON, err := contextText("context_json", r.Context)
+func (c *Client) ListPermissionsPage(ctx context.Context, q PermissionQuery) (ListPage, error) {
+	contextJSON, err := contextText("context_json", q.Context)
 	if err != nil {
 		return ListPage{}, err
 	}
@@ -49,17 +49,17 @@ func (c *Client) ListPermissionsPage(ctx context.Context, r PermissionQuery) (Li
 	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	var page ListPage
-	err = c.withWriteToken(r.Tenant, r.Consistency, func(consistency Consistency) (string, error) {
+	err = c.withWriteToken(q.Tenant, q.Consistency, func(consistency Consistency) (string, error) {
 		reply, err := c.read(ctx, c.queryPolicy(consistency), pb.PermissionService_ListPermissions_FullMethodName, &pb.ListPermissionsRequest{
-			Tenant:              c.tenant(r.Tenant),
-			Object:              tuplepb.Object(r.Object),
-			Subject:             tuplepb.Subject(r.Subject),
+			Tenant:              c.tenant(q.Tenant),
+			Object:              tuplepb.Object(q.Object),
+			Subject:             tuplepb.Subject(q.Subject),
 			ContextJson:         contextJSON,
-			ContextualTuples:    tuplepb.Tuples(r.ContextualTuples),
-			ContextualRelations: r.ContextualRelations,
+			ContextualTuples:    tuplepb.Tuples(q.ContextualTuples),
+			ContextualRelations: q.ContextualRelations,
 			Consistency:         consistency.message(),
-			IncludeConditional:  r.IncludeConditional,
-			IncludeErrors:       r.IncludeErrors,
+			IncludeConditional:  q.IncludeConditional,
+			IncludeErrors:       q.IncludeErrors,
 		}, new(pb.ListPermissionsResponse))
 		if err != nil {
 			return "", err
@@ -69,7 +69,7 @@ func (c *Client) ListPermissionsPage(ctx context.Context, r PermissionQuery) (Li
 		page = ListPage{PageInfo: pageFrom(response, "")}
 		for _, p := range response.GetPermissions() {
 			var l ListResult
-			if err := l.decode(p.GetName(), p.GetDecision(), p.GetMissingContext(), p.GetError(), r.IncludeErrors); err != nil {
+			if err := l.decode(p.GetName(), p.GetDecision(), p.GetMissingContext(), p.GetError(), q.IncludeErrors); err != nil {
 				return "", err
 			}
 			page.Results = append(page.Results, l)

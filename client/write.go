@@ -240,25 +240,25 @@ func (c *Client) writeMessage(r *WriteRequest, updates []*pb.Update) (*pb.WriteR
 
 // allowedMessage converts a check from WriteRequest.IfAllowed to a write precondition. If the check has a
 // setting that preconditions do not support, it returns an error instead of silently ignoring the setting.
-func (c *Client) allowedMessage(field, tenant string, r *Check) (*pb.Precondition_Allowed, error) {
+func (c *Client) allowedMessage(field, tenant string, check *Check) (*pb.Precondition_Allowed, error) {
 	switch {
-	case r.Tenant != "" && c.tenant(r.Tenant) != tenant:
-		return nil, invalidField(field, fmt.Errorf("the check is for tenant %q, but the write is not; use the same tenant for both", r.Tenant))
-	case r.Consistency.mode == exactly:
+	case check.Tenant != "" && c.tenant(check.Tenant) != tenant:
+		return nil, invalidField(field, fmt.Errorf("the check is for tenant %q, but the write is not; use the same tenant for both", check.Tenant))
+	case check.Consistency.mode == exactly:
 		return nil, invalidField(field, errors.New("a check in IfAllowed cannot read an earlier revision; omit its Consistency"))
-	case len(r.ContextualRelations) > 0:
+	case len(check.ContextualRelations) > 0:
 		return nil, invalidField(field, errors.New("a check in IfAllowed does not support ContextualRelations; send it with Check instead"))
 	}
-	contextJSON, err := contextText(field+".context_json", r.Context)
+	contextJSON, err := contextText(field+".context_json", check.Context)
 	if err != nil {
 		return nil, err
 	}
 	return &pb.Precondition_Allowed{
-		Object:           tuplepb.Object(r.Object),
-		Permission:       r.Permission,
-		Subject:          tuplepb.Subject(r.Subject),
+		Object:           tuplepb.Object(check.Object),
+		Permission:       check.Permission,
+		Subject:          tuplepb.Subject(check.Subject),
 		ContextJson:      contextJSON,
-		ContextualTuples: tuplepb.Tuples(r.ContextualTuples),
+		ContextualTuples: tuplepb.Tuples(check.ContextualTuples),
 	}, nil
 }
 

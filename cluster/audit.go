@@ -84,14 +84,14 @@ func (n *Node) AuditShortfalls() map[string]audit.Shortfall { return n.disk.Trai
 // KeysChanged adds an audit record for a change to the keys file.
 func (n *Node) KeysChanged(change string) { n.disk.Trail.KeysChanged(change) }
 
-// auditOf returns a reader for the audit trail of member m. If rejected is true, it reads the records of
+// auditOf returns a reader for the audit trail of the given member. If rejected is true, it reads the records of
 // rejected calls. Otherwise it reads the records of changes.
-func (n *Node) auditOf(m raft.Server, rejected bool, timeout time.Duration) audit.Reader {
+func (n *Node) auditOf(server raft.Server, rejected bool, timeout time.Duration) audit.Reader {
 	return func(ctx context.Context, request audit.Request) (audit.Part, error) {
 		defer work.Suspend(ctx).Resume(ctx)
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
-		return n.peer(m).Audit(ctx, rejected, request)
+		return n.peer(server).Audit(ctx, rejected, request)
 	}
 }
 

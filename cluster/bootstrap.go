@@ -165,7 +165,7 @@ func (j *joiner) bootstrapStep(ctx context.Context, infos []NodeInfo) error {
 	case p != nil && (promised == nil || !slices.Equal(p.InitialMembers, promised.InitialMembers)):
 		j.log.Info("proposing to create a cluster", "cluster", p.Cluster, "initial_members", p.InitialMembers)
 		return j.promise(ctx, *p)
-	case promised != nil && slices.ContainsFunc(infos, func(s NodeInfo) bool { return s.Proposer != "" && s.Proposer < j.cfg.NodeID }):
+	case promised != nil && slices.ContainsFunc(infos, func(info NodeInfo) bool { return info.Proposer != "" && info.Proposer < j.cfg.NodeID }):
 		return j.withdraw(promised)
 	}
 	return j.missingInitialMembers(infos)
@@ -211,8 +211,8 @@ func (j *joiner) mayWithdraw(id *disk.Identity) bool { return id.IsProposer() &&
 
 // withdraw abandons this node's bootstrap plan. The nodes that promised to follow the plan can then follow
 // another proposer, or join a restored cluster.
-func (j *joiner) withdraw(q *BootstrapPlan) error {
-	j.log.Info("withdrawing the proposal to create a cluster", "cluster", q.Cluster)
+func (j *joiner) withdraw(plan *BootstrapPlan) error {
+	j.log.Info("withdrawing the proposal to create a cluster", "cluster", plan.Cluster)
 	return j.disk.Identity.Change(func(id *disk.Identity) error {
 		if j.mayWithdraw(id) {
 			id.Plan = nil

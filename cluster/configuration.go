@@ -11,12 +11,12 @@ import (
 )
 
 // member looks up a member by ID in the latest Raft configuration, which may be uncommitted.
-func (n *core) member(id string) (raft.Server, bool) { return n.transport.Member(raft.ServerID(id)) }
+func (c *core) member(id string) (raft.Server, bool) { return c.transport.Member(raft.ServerID(id)) }
 
 // voters returns the voters in the latest configuration.
-func (n *core) voters() []raft.ServerID {
+func (c *core) voters() []raft.ServerID {
 	var ids []raft.ServerID
-	for _, s := range n.transport.Members() {
+	for _, s := range c.transport.Members() {
 		if s.Suffrage == raft.Voter {
 			ids = append(ids, s.ID)
 		}
@@ -25,9 +25,9 @@ func (n *core) voters() []raft.ServerID {
 }
 
 // isSoleVoter reports whether this node is the only voter.
-func (n *core) isSoleVoter() bool {
-	v := n.voters()
-	return len(v) == 1 && v[0] == raft.ServerID(n.cfg.NodeID)
+func (c *core) isSoleVoter() bool {
+	v := c.voters()
+	return len(v) == 1 && v[0] == raft.ServerID(c.cfg.NodeID)
 }
 
 // isVoter reports whether c has a voter with the given ID.
@@ -36,10 +36,10 @@ func isVoter(c raft.Configuration, id string) bool {
 }
 
 // otherMembers returns the members besides this node, or nil if Config.Peers is not set.
-func (n *core) otherMembers() []raft.Server {
+func (c *core) otherMembers() []raft.Server {
 	var out []raft.Server
-	for _, m := range n.transport.Members() {
-		if string(m.ID) != n.cfg.NodeID && n.hasPeers() {
+	for _, m := range c.transport.Members() {
+		if string(m.ID) != c.cfg.NodeID && c.hasPeers() {
 			out = append(out, m)
 		}
 	}
@@ -47,46 +47,46 @@ func (n *core) otherMembers() []raft.Server {
 }
 
 // isReachable reports whether the given member has responded to this leader within the duration d.
-func (n *core) isReachable(id raft.ServerID, d time.Duration) bool {
-	return id == raft.ServerID(n.cfg.NodeID) || n.transport.Followers.SinceContact(id) < d
+func (c *core) isReachable(id raft.ServerID, d time.Duration) bool {
+	return id == raft.ServerID(c.cfg.NodeID) || c.transport.Followers.SinceContact(id) < d
 }
 
 // hasPeers reports whether this node can forward requests to other members.
-func (n *core) hasPeers() bool { return n.cfg.Peers != nil }
+func (c *core) hasPeers() bool { return c.cfg.Peers != nil }
 
 // isStandalone reports whether the node has no transport, and so cannot have other members.
-func (n *core) isStandalone() bool { return n.cfg.RaftAddr == "" && n.cfg.Transport == nil }
+func (c *core) isStandalone() bool { return c.cfg.RaftAddr == "" && c.cfg.Transport == nil }
 
 // addr returns the address at which other members reach this node.
-func (n *core) addr() string { return string(n.transport.LocalAddr()) }
+func (c *core) addr() string { return string(c.transport.LocalAddr()) }
 
 // hasLog reports whether this node has any replicated data.
-func (n *core) hasLog() bool { return n.raft.LastIndex() > 0 }
+func (c *core) hasLog() bool { return c.raft.LastIndex() > 0 }
 
 // Info describes this node to other nodes that are looking for a cluster.
-func (n *core) Info() NodeInfo {
-	id := n.disk.Identity.Get()
-	s := NodeInfo{
+func (c *core) Info() NodeInfo {
+	id := c.disk.Identity.Get()
+	info := NodeInfo{
 		NodeID:        id.NodeID,
 		DiskID:        id.DiskID,
-		Addr:          n.addr(),
-		Stage:         id.Stage(n.hasLog()),
+		Addr:          c.addr(),
+		Stage:         id.Stage(c.hasLog()),
 		ClusterID:     id.Cluster(),
-		Expect:        n.cfg.BootstrapExpect,
-		Level:         n.cfg.level,
+		Expect:        c.cfg.BootstrapExpect,
+		Level:         c.cfg.level,
 		RecoveryEpoch: id.RecoveryEpoch,
-		Starting:      n.transport.VoteStatus() == transport.Unverified,
-		Process:       n.process,
+		Starting:      c.transport.VoteStatus() == transport.Unverified,
+		Process:       c.process,
 		Protocol:      member.Protocol,
 	}
 
-	if s.ClusterID == "" && s.Stage == InCluster {
+	if info.ClusterID == "" && info.Stage == InCluster {
 		// The node has not saved its cluster's ID yet.
-		s.ClusterID, _ = n.store.Cluster()
+		info.ClusterID, _ = c.store.Cluster()
 	}
-	if s.Stage == Promised {
-		s.Proposer = id.Plan.InitialMembers[0].ID
+	if info.Stage == Promised {
+		info.Proposer = id.Plan.InitialMembers[0].ID
 	}
-	_, s.Leader = n.transport.Leader()
-	return s
+	_, info.Leader = c.transport.Leader()
+	return info
 }

@@ -68,7 +68,7 @@ type core struct {
 }
 
 func newCore(cfg Config) *core {
-	n := &core{
+	c := &core{
 		cfg:      cfg,
 		log:      cfg.Logger.With("node", cfg.NodeID),
 		store:    store.New(cfg.Store),
@@ -78,11 +78,11 @@ func newCore(cfg Config) *core {
 		startErr: make(chan error, 1),
 		failed:   make(chan struct{}),
 	}
-	n.ctx, n.stop = context.WithCancel(context.Background())
-	n.running, n.end = context.WithCancelCause(context.Background())
-	n.alarms = commitlog.NewAlarms(n.log)
-	n.applied = &appliedWaiters{store: n.store}
-	return n
+	c.ctx, c.stop = context.WithCancel(context.Background())
+	c.running, c.end = context.WithCancelCause(context.Background())
+	c.alarms = commitlog.NewAlarms(c.log)
+	c.applied = &appliedWaiters{store: c.store}
+	return c
 }
 
 // newProcessID returns a unique ID for a process. IDs sort by start time, to the extent that the machines'
@@ -90,49 +90,49 @@ func newCore(cfg Config) *core {
 func newProcessID() string { return fmt.Sprintf("%016x-%s", time.Now().UnixNano(), uuid.NewString()) }
 
 // Store returns the replicated state. Callers must not change it.
-func (n *core) Store() *store.Store { return n.store }
+func (c *core) Store() *store.Store { return c.store }
 
 // Failed returns a channel that is closed when the node fails, for example because a disk write has failed.
 // The process must then exit immediately without calling Close, because the state of the disk is unknown. Err
 // returns the cause.
-func (n *core) Failed() <-chan struct{} { return n.failed }
+func (c *core) Failed() <-chan struct{} { return c.failed }
 
 // Err returns why the node has failed, or nil if it has not.
-func (n *core) Err() error {
+func (c *core) Err() error {
 	select {
-	case <-n.failed:
-		return n.err
+	case <-c.failed:
+		return c.err
 	default:
 		return nil
 	}
 }
 
 // fail makes the node fail with err. Only the first call has an effect.
-func (n *core) fail(err error) {
-	n.failOnce.Do(func() {
-		n.err = err
-		close(n.failed)
-		n.end(failedBy(err))
+func (c *core) fail(err error) {
+	c.failOnce.Do(func() {
+		c.err = err
+		close(c.failed)
+		c.end(failedBy(err))
 		if isExpectedEnd(err) {
-			n.log.Error("the node is stopping", "why", err)
+			c.log.Error("the node is stopping", "why", err)
 		} else {
-			n.log.Error("the node has failed", "err", err)
+			c.log.Error("the node has failed", "err", err)
 		}
 	})
 }
 
 // stopPermanently stops a node whose data is wrong. It records the finding in node.json, so that the node
 // never starts with this data again. The finding is shown after the words "this node must be replaced:".
-func (n *core) stopPermanently(finding string) {
-	err := n.disk.Identity.Change(func(id *disk.Identity) error {
+func (c *core) stopPermanently(finding string) {
+	err := c.disk.Identity.Change(func(id *disk.Identity) error {
 		id.Unusable = finding
 		return nil
 	})
-	n.fail(errors.Join(fmt.Errorf("%w: %s", ErrNeedsReplacement, finding), err))
+	c.fail(errors.Join(fmt.Errorf("%w: %s", ErrNeedsReplacement, finding), err))
 }
 
 // isStopping reports whether Close has begun.
-func (n *core) isStopping() bool { return n.ctx.Err() != nil }
+func (c *core) isStopping() bool { return c.ctx.Err() != nil }
 
 // Ready reports whether the node has caught up with a leader since it started, and has its data in memory.
 // Until then, its views may be arbitrarily stale.
@@ -140,46 +140,46 @@ func (n *core) isStopping() bool { return n.ctx.Err() != nil }
 // A node becomes temporarily unready in two cases:
 //   - A majority of the voters contradicts its clock.
 //   - It has dropped its data in order to load a snapshot.
-func (n *core) Ready() bool {
+func (c *core) Ready() bool {
 	select {
-	case <-n.ready:
-		return !n.store.IsDropped() && n.Err() == nil && !n.clock.IsOutvoted()
+	case <-c.ready:
+		return !c.store.IsDropped() && c.Err() == nil && !c.clock.IsOutvoted()
 	default:
 		return false
 	}
 }
 
 // setReady marks the node as ready, after saving which cluster it belongs to.
-func (n *core) setReady() {
-	n.readyOnce.Do(func() {
-		id, _ := n.store.Cluster()
-		if err := n.disk.Identity.SetCluster(id); err != nil {
-			n.failStart(err)
+func (c *core) setReady() {
+	c.readyOnce.Do(func() {
+		id, _ := c.store.Cluster()
+		if err := c.disk.Identity.SetCluster(id); err != nil {
+			c.failStart(err)
 			return
 		}
-		close(n.ready)
+		close(c.ready)
 	})
 }
 
 // failStart makes AwaitReady return err, if the node is not ready yet.
-func (n *core) failStart(err error) {
+func (c *core) failStart(err error) {
 	select {
-	case n.startErr <- err:
+	case c.startErr <- err:
 	default:
 	}
 }
 
 // CommittedCommand returns the newest revision that this node knows to be committed. The store may not have
 // applied it yet.
-func (n *core) CommittedCommand() uint64 {
-	return max(n.store.Revision(), n.disk.Log.LastCommand(n.raft.CommitIndex()))
+func (c *core) CommittedCommand() uint64 {
+	return max(c.store.Revision(), c.disk.Log.LastCommand(c.raft.CommitIndex()))
 }
 
 // Snapshot writes a snapshot now and deletes the log that it covers, except for
 // the trailing part. It returns nil if nothing has changed since the last
 // snapshot, or if a newer snapshot arrives from the leader first.
-func (n *core) Snapshot() error {
-	err := n.raft.Snapshot().Error()
+func (c *core) Snapshot() error {
+	err := c.raft.Snapshot().Error()
 	// Raft wraps the errors of the snapshot store only as text.
 	if err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) && !strings.Contains(err.Error(), disk.ErrObsolete.Error()) {
 		return fmt.Errorf("take snapshot: %w", err)

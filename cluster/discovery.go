@@ -48,7 +48,7 @@ func (j *joiner) pollNodes(ctx context.Context, clients, ports []string) ([]Node
 	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })
 
 	// Remove duplicates and this node itself.
-	key := func(s NodeInfo) string { return s.DiskID + s.Process }
+	key := func(info NodeInfo) string { return info.DiskID + info.Process }
 	slices.SortFunc(all, func(a, b NodeInfo) int { return strings.Compare(key(a), key(b)) })
 	all = slices.CompactFunc(all, func(a, b NodeInfo) bool { return key(a) == key(b) })
 	all = slices.DeleteFunc(all, func(s NodeInfo) bool { return s.Process == j.process })

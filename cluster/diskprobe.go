@@ -124,14 +124,14 @@ func (h *health) pollVoterDisks(ctx context.Context, probe bool) (reports <-chan
 	return results, count
 }
 
-// fetchAvailableSpace asks follower m how many bytes of disk space it has left for log entries and snapshots.
-func (h *health) fetchAvailableSpace(m raft.Server) (int64, error) {
+// fetchAvailableSpace asks the given follower how many bytes of disk space it has left for log entries and snapshots.
+func (h *health) fetchAvailableSpace(server raft.Server) (int64, error) {
 	if !h.hasPeers() {
 		return 0, errNoPeers
 	}
 	ctx, cancel := context.WithTimeout(h.ctx, h.cfg.HeartbeatTimeout)
 	defer cancel()
-	r, err := h.peer(m).Disk(ctx, false)
+	r, err := h.peer(server).Disk(ctx, false)
 	return r.Available, err
 }
 

@@ -61,8 +61,8 @@ func (h *health) voterShortage() diskShortage {
 }
 
 // isDiskLow reports whether this node's free disk space is below Config.MinFreeDisk.
-func (n *core) isDiskLow() bool {
-	return errors.Is(n.disk.RequireSpace(0, disk.WholeReserve), ErrDiskFull)
+func (c *core) isDiskLow() bool {
+	return errors.Is(c.disk.RequireSpace(0, disk.WholeReserve), ErrDiskFull)
 }
 
 // shortageOf determines which commands a leader must reject, given the other voters' disk reports. Ordinary

@@ -24,7 +24,7 @@ var errAbandoned = errors.New("the caller has stopped waiting")
 
 // timestamp returns this process's monotonic clock, in nanoseconds. The clock starts at a large value, so
 // that a batch with a zero timestamp always counts as late.
-func (q *proposer) timestamp() int64 { return q.started.UnixNano() + int64(time.Since(q.started)) }
+func (pr *proposer) timestamp() int64 { return pr.started.UnixNano() + int64(time.Since(pr.started)) }
 
 // renewTimestamp fetches a new timestamp from the leader, at most once per batchLifetime/2. A failure is
 // harmless: the leader then treats the next batches as late, and confirms them with this node.
@@ -41,11 +41,11 @@ func (s *remoteSender) renewTimestamp() {
 }
 
 // awaitedCommands implements Service.AwaitedCommands.
-func (q *proposer) awaitedCommands(id uint64) []bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+func (pr *proposer) awaitedCommands(id uint64) []bool {
+	pr.mu.Lock()
+	defer pr.mu.Unlock()
 	var isAwaited []bool
-	for _, p := range q.sent[id] {
+	for _, p := range pr.sent[id] {
 		isAwaited = append(isAwaited, !p.IsAbandoned())
 	}
 	return isAwaited
@@ -53,12 +53,12 @@ func (q *proposer) awaitedCommands(id uint64) []bool {
 
 // lateErrors checks whether the n commands of a forwarded batch are still wanted. It returns one error per
 // command, which is nil if the command may be proposed. It blocks only if the batch is late.
-func (q *proposer) lateErrors(ctx context.Context, b Batch, n int) []error {
+func (pr *proposer) lateErrors(ctx context.Context, b Batch, n int) []error {
 	errs := make([]error, n)
-	if time.Duration(q.timestamp()-b.Timestamp) <= batchLifetime {
+	if time.Duration(pr.timestamp()-b.Timestamp) <= batchLifetime {
 		return errs
 	}
-	isAwaited, err := q.confirmBatch(ctx, b)
+	isAwaited, err := pr.confirmBatch(ctx, b)
 	for i := range errs {
 		switch {
 		case err != nil:
@@ -73,17 +73,17 @@ func (q *proposer) lateErrors(ctx context.Context, b Batch, n int) []error {
 
 // confirmBatch asks the sender of b which callers are still waiting. If the response takes too long to be
 // trusted, it asks again.
-func (q *proposer) confirmBatch(ctx context.Context, b Batch) ([]bool, error) {
-	sender, isMember := q.member(b.Sender)
+func (pr *proposer) confirmBatch(ctx context.Context, b Batch) ([]bool, error) {
+	sender, isMember := pr.member(b.Sender)
 	if !isMember {
 		return nil, errors.New("it is not a member")
 	}
 	ctx, cancel := context.WithTimeout(ctx, lateBatchTimeout)
 	defer cancel()
 	// Retries use a longer limit, so that they can succeed on any link that is fast enough for openSender.
-	for limit := batchLifetime; ; limit = max(batchLifetime, q.cfg.HeartbeatTimeout) {
+	for limit := batchLifetime; ; limit = max(batchLifetime, pr.cfg.HeartbeatTimeout) {
 		requestedAt := time.Now()
-		isAwaited, err := q.peer(sender).AwaitedCommands(ctx, b.ID)
+		isAwaited, err := pr.peer(sender).AwaitedCommands(ctx, b.ID)
 		if err != nil || time.Since(requestedAt) <= limit {
 			return isAwaited, err
 		}

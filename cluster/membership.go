@@ -196,9 +196,9 @@ func (ms *membership) checkCopy(ctx context.Context, r *JoinRequest, oldAddr str
 	return copiedDiskError(s)
 }
 
-// copiedDiskError returns the error for a process that has the same disk ID as the running node s.
-func copiedDiskError(s NodeInfo) *RejectedError {
-	return &RejectedError{duplicateNode, fmt.Sprintf("node %s runs at %s with a copy of the same data directory", s.NodeID, s.Addr),
+// copiedDiskError returns the error for a process that has the same disk ID as the given running node.
+func copiedDiskError(info NodeInfo) *RejectedError {
+	return &RejectedError{duplicateNode, fmt.Sprintf("node %s runs at %s with a copy of the same data directory", info.NodeID, info.Addr),
 		"run only one of them; start additional nodes with a new ID and a new data directory"}
 }
 
@@ -213,9 +213,9 @@ func (ms *membership) checkAddress(r *JoinRequest) error {
 	return nil
 }
 
-// hasSameAddress reports whether m is another node with r's address.
-func (ms *membership) hasSameAddress(m raft.Server, r *JoinRequest) bool {
-	return string(m.Address) == r.Addr && string(m.ID) != r.ID
+// hasSameAddress reports whether server is another node with r's address.
+func (ms *membership) hasSameAddress(server raft.Server, r *JoinRequest) bool {
+	return string(server.Address) == r.Addr && string(server.ID) != r.ID
 }
 
 // configureMember updates Raft's configuration for the node that sent r. It makes at most one change per

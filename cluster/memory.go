@@ -72,12 +72,12 @@ type memory struct {
 	collectedAt time.Time
 }
 
-func newMemory(n *core, l *leadership, rounds *hashRounds) *memory {
-	m := &memory{core: n, leadership: l, hashRounds: rounds}
-	m.ledger = admission.Ledger{Store: n.store, Measure: m.measureFullest, Limits: &admission.Limits{}}
-	if n.cfg.MemoryLimit > 0 {
+func newMemory(c *core, l *leadership, rounds *hashRounds) *memory {
+	m := &memory{core: c, leadership: l, hashRounds: rounds}
+	m.ledger = admission.Ledger{Store: c.store, Measure: m.measureFullest, Limits: &admission.Limits{}}
+	if c.cfg.MemoryLimit > 0 {
 		// Allow no compactions until the memory use has been measured.
-		n.store.SetCopyBudget(0, false)
+		c.store.SetCopyBudget(0, false)
 	}
 	return m
 }

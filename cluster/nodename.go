@@ -65,30 +65,30 @@ func (e *WrongNodeError) Error() string {
 func (e *WrongNodeError) Unwrap() []error { return []error{ErrNotProposed, ErrNotLeader} }
 
 // nameOf returns the NodeName for a member ID in this node's cluster.
-func (n *core) nameOf(id string) NodeName {
-	l := n.transport.Lineage()
+func (c *core) nameOf(id string) NodeName {
+	l := c.transport.Lineage()
 	return NodeName{Cluster: l.Cluster, RecoveryEpoch: l.RecoveryEpoch, ID: id}
 }
 
-// nameIn returns the name of the node that s describes.
-func nameIn(s NodeInfo) NodeName {
-	return NodeName{Cluster: s.ClusterID, RecoveryEpoch: s.RecoveryEpoch, ID: s.NodeID}
+// nameIn returns the name of the node that info describes.
+func nameIn(info NodeInfo) NodeName {
+	return NodeName{Cluster: info.ClusterID, RecoveryEpoch: info.RecoveryEpoch, ID: info.NodeID}
 }
 
 // leaderPeer returns a client for the leader on the given route. The leader must be another member.
-func (n *core) leaderPeer(to route) Peer { return n.cfg.Peers.Peer(to.addr, n.nameOf(to.id)) }
+func (c *core) leaderPeer(to route) Peer { return c.cfg.Peers.Peer(to.addr, c.nameOf(to.id)) }
 
-// memberOf returns a client for the node at addr, which must be in the same cluster as node s.
-func (n *core) memberOf(s NodeInfo, addr string) Peer {
-	name := nameIn(s)
+// memberOf returns a client for the node at addr, which must be in the same cluster as the given node.
+func (c *core) memberOf(info NodeInfo, addr string) Peer {
+	name := nameIn(info)
 	name.ID = AnyMember
-	return n.cfg.Peers.Peer(addr, name)
+	return c.cfg.Peers.Peer(addr, name)
 }
 
 // anyNodeAt returns a client for whichever node runs at addr.
-func (n *core) anyNodeAt(addr string) OpenPeer { return n.cfg.Peers.Peer(addr, NodeName{}) }
+func (c *core) anyNodeAt(addr string) OpenPeer { return c.cfg.Peers.Peer(addr, NodeName{}) }
 
-// peer returns the Peer for m at its current address.
-func (n *core) peer(m raft.Server) Peer {
-	return n.cfg.Peers.Peer(string(n.transport.Addresses.Current(m.ID, m.Address)), n.nameOf(string(m.ID)))
+// peer returns the Peer for server at its current address.
+func (c *core) peer(server raft.Server) Peer {
+	return c.cfg.Peers.Peer(string(c.transport.Addresses.Current(server.ID, server.Address)), c.nameOf(string(server.ID)))
 }

@@ -97,19 +97,19 @@ func unknownNode(id string) error {
 // count as available.
 const voterContactTimeouts = 3
 
-// checkQuorumWithout checks that the cluster can do without voter m. The remaining reachable voters must form
+// checkQuorumWithout checks that the cluster can do without the given voter. The remaining reachable voters must form
 // a majority. If force is true, it is enough that another voter exists.
 //
 // The check takes up to a second. It requests the status of every member, because a new leader does not know
 // yet which members are down.
-func (ms *membership) checkQuorumWithout(m raft.Server, force bool) error {
-	if m.Suffrage != raft.Voter {
+func (ms *membership) checkQuorumWithout(server raft.Server, force bool) error {
+	if server.Suffrage != raft.Voter {
 		return nil
 	}
 
 	remaining, reachable := 0, 0
 	for _, v := range ms.statusesOf(ms.ctx, ms.transport.Voters()) {
-		if v.ID == string(m.ID) {
+		if v.ID == string(server.ID) {
 			continue
 		}
 		remaining++
@@ -120,37 +120,37 @@ func (ms *membership) checkQuorumWithout(m raft.Server, force bool) error {
 
 	switch {
 	case remaining == 0:
-		return &RejectedError{apierr.QuorumAtRisk, fmt.Sprintf("node %s is the last voter", m.ID), "promote or add another node first"}
+		return &RejectedError{apierr.QuorumAtRisk, fmt.Sprintf("node %s is the last voter", server.ID), "promote or add another node first"}
 	case reachable < remaining/2+1 && !force:
 		return &RejectedError{apierr.QuorumAtRisk,
-			fmt.Sprintf("without node %s, only %d of %d voters are reachable, which is not a majority", m.ID, reachable, remaining),
+			fmt.Sprintf("without node %s, only %d of %d voters are reachable, which is not a majority", server.ID, reachable, remaining),
 			"restart the others first, or use --force"}
 	}
 	return nil
 }
 
-// remove removes member m in three steps:
+// remove removes the given member in three steps:
 //  1. Mark its record as removed, so that it cannot rejoin between the next two steps.
 //  2. Take it out of Raft's configuration.
 //  3. Ban its disk from joining again.
-func (ms *membership) remove(m raft.Server, force bool) error {
-	if err := ms.checkQuorumWithout(m, force); err != nil {
+func (ms *membership) remove(server raft.Server, force bool) error {
+	if err := ms.checkQuorumWithout(server, force); err != nil {
 		return err
 	}
-	r, _, err := ms.memberRecord(string(m.ID))
+	r, _, err := ms.memberRecord(string(server.ID))
 	if err != nil {
 		return err
 	}
-	r.Addr = string(m.Address)
+	r.Addr = string(server.Address)
 	r.Removed = true
-	if err := ms.setMember(string(m.ID), &r); err != nil {
+	if err := ms.setMember(string(server.ID), &r); err != nil {
 		return err
 	}
-	ms.log.Info("removing a member", "id", m.ID, "addr", m.Address)
-	if err := ms.awaitChange(ms.raft.RemoveServer(m.ID, 0, 0)); err != nil {
+	ms.log.Info("removing a member", "id", server.ID, "addr", server.Address)
+	if err := ms.awaitChange(ms.raft.RemoveServer(server.ID, 0, 0)); err != nil {
 		return err
 	}
-	return ms.noteRemoved(string(m.ID), r)
+	return ms.noteRemoved(string(server.ID), r)
 }
 
 // noteRemoved is the last step of a removal: it frees the member's ID and bans its disk. It also makes all
@@ -178,35 +178,35 @@ func (ms *membership) forget(id string) error {
 	return ms.noteRemoved(id, r)
 }
 
-// promote makes m a voter. The member must have caught up first; until then it would not take part in
+// promote makes server a voter. The member must have caught up first; until then it would not take part in
 // elections.
-func (ms *membership) promote(ctx context.Context, m raft.Server) error {
-	if m.Suffrage == raft.Voter {
+func (ms *membership) promote(ctx context.Context, server raft.Server) error {
+	if server.Suffrage == raft.Voter {
 		return nil
 	}
-	st, err := ms.peer(m).Status(ctx)
+	st, err := ms.peer(server).Status(ctx)
 	if err != nil || !st.Ready || st.Applied+promotionLag < ms.store.Revision() {
-		return &RejectedError{apierr.NodeNotCaughtUp, fmt.Sprintf("node %s has not caught up", m.ID),
+		return &RejectedError{apierr.NodeNotCaughtUp, fmt.Sprintf("node %s has not caught up", server.ID),
 			"wait until it has; \"pemba cluster status\" shows the progress"}
 	}
-	if err := ms.setVoter(string(m.ID), true); err != nil {
+	if err := ms.setVoter(string(server.ID), true); err != nil {
 		return err
 	}
-	return ms.awaitChange(ms.raft.AddVoter(m.ID, m.Address, 0, 0))
+	return ms.awaitChange(ms.raft.AddVoter(server.ID, server.Address, 0, 0))
 }
 
-// demote makes m a nonvoter. See checkQuorumWithout for the force argument.
-func (ms *membership) demote(m raft.Server, force bool) error {
-	if m.Suffrage != raft.Voter {
+// demote makes server a nonvoter. See checkQuorumWithout for the force argument.
+func (ms *membership) demote(server raft.Server, force bool) error {
+	if server.Suffrage != raft.Voter {
 		return nil
 	}
-	if err := ms.checkQuorumWithout(m, force); err != nil {
+	if err := ms.checkQuorumWithout(server, force); err != nil {
 		return err
 	}
-	if err := ms.setVoter(string(m.ID), false); err != nil {
+	if err := ms.setVoter(string(server.ID), false); err != nil {
 		return err
 	}
-	return ms.awaitChange(ms.raft.DemoteVoter(m.ID, 0, 0))
+	return ms.awaitChange(ms.raft.DemoteVoter(server.ID, 0, 0))
 }
 
 // setVoter updates a member's record to say whether the member should be a voter. It does nothing if there is

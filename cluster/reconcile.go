@@ -67,15 +67,15 @@ func (ms *membership) reconcileMembers() error {
 	return ms.raiseLevel()
 }
 
-// isDead reports whether m has been silent for so long that it should be removed. It returns false for a
+// isDead reports whether server has been silent for so long that it should be removed. It returns false for a
 // voter whose removal would break the quorum or leave fewer than minVoters.
-func (ms *membership) isDead(m raft.Server) bool {
+func (ms *membership) isDead(server raft.Server) bool {
 	after := ms.cfg.DeadNonvoterAfter
-	if m.Suffrage == raft.Voter {
+	if server.Suffrage == raft.Voter {
 		after = ms.cfg.DeadVoterTimeout
 	}
-	if after <= 0 || ms.isReachable(m.ID, after) {
+	if after <= 0 || ms.isReachable(server.ID, after) {
 		return false
 	}
-	return m.Suffrage != raft.Voter || (len(ms.voters()) > minVoters && ms.checkQuorumWithout(m, false) == nil)
+	return server.Suffrage != raft.Voter || (len(ms.voters()) > minVoters && ms.checkQuorumWithout(server, false) == nil)
 }

@@ -54,8 +54,8 @@ func (r *record) value() []byte {
 }
 
 // systemRecord returns a record of systemTenant, or nil if there is none.
-func (n *core) systemRecord(key string) []byte {
-	v, err := n.store.View(systemTenant, 0)
+func (c *core) systemRecord(key string) []byte {
+	v, err := c.store.View(systemTenant, 0)
 	if err != nil {
 		return nil
 	}
@@ -65,8 +65,8 @@ func (n *core) systemRecord(key string) []byte {
 
 // memberRecord returns a member's record. The result is guaranteed to be current only on a leader that holds
 // the membership lock.
-func (n *core) memberRecord(id string) (record, bool, error) {
-	value := n.systemRecord(memberKey + id)
+func (c *core) memberRecord(id string) (record, bool, error) {
+	value := c.systemRecord(memberKey + id)
 	if value == nil {
 		return record{}, false, nil
 	}
@@ -122,12 +122,12 @@ func (ms *membership) createSystemTenant() error {
 
 // ensureSystemTenant creates systemTenant unless it exists. It works on any member, because it
 // forwards the command to the leader.
-func (q *proposer) ensureSystemTenant(ctx context.Context) error {
-	if _, ok := q.store.Tenant(systemTenant); ok {
+func (pr *proposer) ensureSystemTenant(ctx context.Context) error {
+	if _, ok := pr.store.Tenant(systemTenant); ok {
 		return nil
 	}
 	// The outcome is ignored, because another node may have created the tenant in the meantime.
-	_, err := q.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor})
+	_, err := pr.propose(ctx, store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor})
 	return err
 }
 

@@ -84,10 +84,10 @@ func (hk *housekeeper) retention() time.Duration {
 // discardOldData runs until the node stops. It advances the horizon and deletes expired tuples. Only the
 // leader proposes these changes, but followers also sample revisions so that they can take over.
 func (hk *housekeeper) discardOldData() {
-	h := &retention{window: hk.cfg.HistoryRetention, began: time.Now()}
-	interval := min(h.step(), maxStep)
+	r := &retention{window: hk.cfg.HistoryRetention, began: time.Now()}
+	interval := min(r.step(), maxStep)
 	for delay := interval; wait.Sleep(hk.ctx, delay); {
-		hk.advanceHorizon(h)
+		hk.advanceHorizon(r)
 		began := time.Now()
 		delay = interval
 		// Keep advancing the horizon while working through a large backlog of expired tuples.
@@ -101,18 +101,18 @@ func (hk *housekeeper) discardOldData() {
 }
 
 // advanceHorizon samples the newest revision and, on a leader, proposes a new horizon if one is due.
-func (hk *housekeeper) advanceHorizon(h *retention) {
-	now := int64(time.Since(h.began))
-	h.window = hk.retention()
-	goal := h.tick(now, hk.store.Revision(), hk.store.Horizon())
+func (hk *housekeeper) advanceHorizon(r *retention) {
+	now := int64(time.Since(r.began))
+	r.window = hk.retention()
+	goal := r.tick(now, hk.store.Revision(), hk.store.Horizon())
 	if !hk.IsLeader() {
 		return
 	}
 
 	// Samples do not survive a restart, so the audit trail replaces them until they cover the window.
-	if now < int64(h.window) && now >= h.searchAt {
-		h.searchAt = now + int64(h.step())
-		audited, err := hk.auditedHorizon(h.window)
+	if now < int64(r.window) && now >= r.searchAt {
+		r.searchAt = now + int64(r.step())
+		audited, err := hk.auditedHorizon(r.window)
 		if err != nil && !hk.isStopping() {
 			hk.log.Warn("failed to find the history horizon in the audit trail", "err", err)
 		}
@@ -126,10 +126,10 @@ func (hk *housekeeper) advanceHorizon(h *retention) {
 	if err != nil {
 		hk.log.Warn("failed to advance the history horizon", "to", goal, "err", err)
 		// Put the sample back, so that a later tick tries again.
-		h.samples = append([]sample{{time: now - int64(h.window), rev: goal}}, h.samples...)
+		r.samples = append([]sample{{time: now - int64(r.window), rev: goal}}, r.samples...)
 		return
 	}
-	h.lastCommand = out.Revision
+	r.lastCommand = out.Revision
 }
 
 // auditedHorizon returns the newest revision that the audit trail shows to be older than the window, as

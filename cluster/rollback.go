@@ -11,15 +11,15 @@ import (
 // acknowledged. Its vote could elect a leader that lacks them. Only the leader that received the
 // acknowledgments can notice this. It tells the follower, which then stops.
 
-// reportRollback tells follower m that it seems to have lost acknowledged entries. The position is the last
+// reportRollback tells the given follower that it seems to have lost acknowledged entries. The position is the last
 // entry that it acknowledged.
-func (h *health) reportRollback(m raft.Server, acked LogPosition) error {
+func (h *health) reportRollback(server raft.Server, acked LogPosition) error {
 	if !h.hasPeers() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(h.ctx, h.cfg.HeartbeatTimeout)
 	defer cancel()
-	return h.peer(m).ReportRollback(ctx, acked)
+	return h.peer(server).ReportRollback(ctx, acked)
 }
 
 // checkRollback implements Service.ReportRollback.

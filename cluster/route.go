@@ -10,8 +10,8 @@ import (
 )
 
 // HasLeader reports whether this node leads, or knows of a node that does.
-func (n *core) HasLeader() bool {
-	id, _ := n.transport.Leader()
+func (c *core) HasLeader() bool {
+	id, _ := c.transport.Leader()
 	return id != ""
 }
 
@@ -33,22 +33,22 @@ const (
 
 // searchLeader returns a leaderSearch whose timeout starts now, instead of after the first attempt. That
 // attempt can be slow if the leader is unreachable.
-func (n *core) searchLeader() leaderSearch {
-	return leaderSearch{deadline: time.Now().Add(searchTimeouts * n.cfg.ElectionTimeout), backoff: minBackoff}
+func (c *core) searchLeader() leaderSearch {
+	return leaderSearch{deadline: time.Now().Add(searchTimeouts * c.cfg.ElectionTimeout), backoff: minBackoff}
 }
 
 // retry waits until the backoff has passed or the leader changes, and reports whether the caller should try
 // again. It returns false if ctx is done, the search has timed out or the node stops.
 //
 // To avoid missing a leader change, the caller must obtain the channel from LeaderChange before each attempt.
-func (n *core) retry(ctx context.Context, s *leaderSearch, changed <-chan struct{}) bool {
+func (c *core) retry(ctx context.Context, s *leaderSearch, changed <-chan struct{}) bool {
 	defer work.Suspend(ctx).Resume(ctx)
 
 	if s.deadline.IsZero() {
-		*s = n.searchLeader()
+		*s = c.searchLeader()
 	}
 	now := time.Now()
-	if !n.hasPeers() || !now.Before(s.deadline) || ctx.Err() != nil {
+	if !c.hasPeers() || !now.Before(s.deadline) || ctx.Err() != nil {
 		return false
 	}
 
@@ -62,9 +62,9 @@ func (n *core) retry(ctx context.Context, s *leaderSearch, changed <-chan struct
 	case <-timer.C:
 	case <-ctx.Done():
 		return false
-	case <-n.ctx.Done():
+	case <-c.ctx.Done():
 		return false
-	case <-n.failed:
+	case <-c.failed:
 		return false
 	}
 	return true
@@ -79,17 +79,17 @@ type route struct {
 }
 
 // route returns the route to the current leader, as far as this node knows.
-func (n *core) route() route {
-	if n.IsLeader() {
-		return route{local: true, term: n.raft.CurrentTerm()}
+func (c *core) route() route {
+	if c.IsLeader() {
+		return route{local: true, term: c.raft.CurrentTerm()}
 	}
-	id, addr := n.transport.Leader()
-	if id == "" || id == n.cfg.NodeID || !n.hasPeers() {
+	id, addr := c.transport.Leader()
+	if id == "" || id == c.cfg.NodeID || !c.hasPeers() {
 		return route{}
 	}
-	return route{id: id, addr: addr, term: n.raft.CurrentTerm()}
+	return route{id: id, addr: addr, term: c.raft.CurrentTerm()}
 }
 
 // IsLeader reports whether this node believes that it is the leader. Another node may already have replaced
 // it.
-func (n *core) IsLeader() bool { return n.transport.State() == raft.Leader }
+func (c *core) IsLeader() bool { return c.transport.State() == raft.Leader }

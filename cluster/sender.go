@@ -93,22 +93,22 @@ type remoteSender struct {
 }
 
 // openSender connects to the leader. After an error, nothing has been sent.
-func (q *proposer) openSender(to route) (commandSender, error) {
+func (pr *proposer) openSender(to route) (commandSender, error) {
 	if to.local {
-		return localSender{q.core}, nil
+		return localSender{pr.core}, nil
 	}
 	if to.id == "" {
 		return nil, ErrNotLeader
 	}
 
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &remoteSender{route: to, leader: q.leaderPeer(to), ctx: ctx, cancel: cancel}
-	q.loops.Go(func() { q.watchSender(ctx, l) })
+	s := &remoteSender{route: to, leader: pr.leaderPeer(to), ctx: ctx, cancel: cancel}
+	pr.loops.Go(func() { pr.watchSender(ctx, s) })
 
 	// The timeout applies only to opening the stream, which lives as long as ctx.
-	opening := time.AfterFunc(q.cfg.HeartbeatTimeout, cancel)
+	opening := time.AfterFunc(pr.cfg.HeartbeatTimeout, cancel)
 	var err error
-	l.stream, err = l.leader.Propose(ctx)
+	s.stream, err = s.leader.Propose(ctx)
 	if !opening.Stop() && err == nil {
 		err = context.DeadlineExceeded
 	}
@@ -116,26 +116,26 @@ func (q *proposer) openSender(to route) (commandSender, error) {
 		cancel()
 		return nil, fmt.Errorf("%w: leader %s at %s is not reachable: %w", ErrNotLeader, to.id, to.addr, err)
 	}
-	return l, nil
+	return s, nil
 }
 
-// watchSender closes l when the leader changes or the node stops. It normally waits for senderGracePeriod
+// watchSender closes s when the leader changes or the node stops. It normally waits for senderGracePeriod
 // first, so that pending responses can arrive. It does not wait if the old leader is known to be lost.
-func (q *proposer) watchSender(ctx context.Context, l *remoteSender) {
+func (pr *proposer) watchSender(ctx context.Context, s *remoteSender) {
 	for {
-		changed := q.transport.LeaderChange().Changed()
-		if now := q.route(); now != (route{}) && now != l.route {
-			l.broken.Store(true)
-			if q.transport.IsLost(l.route.term) {
-				l.cancel()
+		changed := pr.transport.LeaderChange().Changed()
+		if now := pr.route(); now != (route{}) && now != s.route {
+			s.broken.Store(true)
+			if pr.transport.IsLost(s.route.term) {
+				s.cancel()
 			}
 
 			select {
 			case <-time.After(senderGracePeriod):
-				l.cancel()
+				s.cancel()
 			case <-ctx.Done():
-			case <-q.ctx.Done():
-				l.cancel()
+			case <-pr.ctx.Done():
+				s.cancel()
 			}
 			return
 		}
@@ -144,8 +144,8 @@ func (q *proposer) watchSender(ctx context.Context, l *remoteSender) {
 		case <-changed:
 		case <-ctx.Done():
 			return
-		case <-q.ctx.Done():
-			time.AfterFunc(senderGracePeriod, l.cancel) // pending responses can still arrive
+		case <-pr.ctx.Done():
+			time.AfterFunc(senderGracePeriod, s.cancel) // pending responses can still arrive
 			return
 		}
 	}

@@ -32,7 +32,7 @@ func (c *Config) slowWrite() time.Duration { return c.HeartbeatTimeout / 4 }
 func (c *Config) hangingWrite() time.Duration { return c.HeartbeatTimeout * 3 / 2 }
 
 // isDiskHanging reports whether a write to the disk is overdue.
-func (n *core) isDiskHanging() bool { return n.disk.Times().Waiting >= n.cfg.hangingWrite() }
+func (c *core) isDiskHanging() bool { return c.disk.Times().Waiting >= c.cfg.hangingWrite() }
 
 // isHangingButNeeded reports whether the disk hangs, and the cluster cannot continue without this node.
 func (h *health) isHangingButNeeded() bool { return h.isDiskHanging() && !h.isReplaceable.Load() }

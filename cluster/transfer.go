@@ -120,8 +120,8 @@ func (ld *leadership) handOverToAny(targets []raft.Server, why string) bool {
 //
 // After a failed transfer, the target is included only if it has all committed entries.
 func (ld *leadership) readyTransferTargets(ctx context.Context) (withSpace, full []raft.Server) {
-	voters := slices.DeleteFunc(ld.transport.Voters(), func(m raft.Server) bool {
-		return string(m.ID) == ld.cfg.NodeID || !ld.isReachable(m.ID, ld.cfg.HeartbeatTimeout)
+	voters := slices.DeleteFunc(ld.transport.Voters(), func(server raft.Server) bool {
+		return string(server.ID) == ld.cfg.NodeID || !ld.isReachable(server.ID, ld.cfg.HeartbeatTimeout)
 	})
 
 	ctx, cancel := context.WithTimeout(ctx, ld.cfg.ElectionTimeout/4)

@@ -93,7 +93,7 @@ func (j *joiner) checkJoined(joined []NodeInfo) (done bool, err error) {
 	if stage := j.transport.Stage(); stage == Fresh || stage == Promised || cluster == "" {
 		return false, nil
 	}
-	if slices.ContainsFunc(joined, func(s NodeInfo) bool { return s.Stage == InCluster && s.ClusterID == cluster }) {
+	if slices.ContainsFunc(joined, func(info NodeInfo) bool { return info.Stage == InCluster && info.ClusterID == cluster }) {
 		return true, nil
 	}
 	for _, s := range joined {
@@ -116,13 +116,13 @@ func (j *joiner) updateVoteStatus(others []NodeInfo, elapsed time.Duration) erro
 		}
 	}
 
-	others = slices.DeleteFunc(others, func(s NodeInfo) bool { return s.ClusterID == "" || s.ClusterID != id.Cluster() })
+	others = slices.DeleteFunc(others, func(info NodeInfo) bool { return info.ClusterID == "" || info.ClusterID != id.Cluster() })
 	j.updateAddresses(others)
 
 	status := j.transport.VoteStatus()
 	for _, s := range others {
-		// A higher recovery epoch means that s was recovered without this node. But while s is starting, it
-		// may still find that the recovery was unnecessary, and stop. Wait until s has started before
+		// A higher recovery epoch means that the other node was recovered without this one. But while it is starting, it
+		// may still find that the recovery was unnecessary, and stop. Wait until it has started before
 		// yielding to it, unless this node was also recovered.
 		supersedes := s.RecoveryEpoch > id.RecoveryEpoch && (!s.Starting || id.Recovery != nil)
 		if supersedes && status != transport.Superseded {
@@ -147,11 +147,11 @@ func (j *joiner) updateVoteStatus(others []NodeInfo, elapsed time.Duration) erro
 
 // yieldsTo decides which of two processes with the same disk ID must stop, and reports whether it is this
 // one. A process that is still starting yields to a running process. Otherwise the newer process yields.
-func (j *joiner) yieldsTo(s NodeInfo) bool {
-	if starting := j.transport.VoteStatus() == transport.Unverified; starting != s.Starting {
+func (j *joiner) yieldsTo(info NodeInfo) bool {
+	if starting := j.transport.VoteStatus() == transport.Unverified; starting != info.Starting {
 		return starting
 	}
-	return s.Process < j.process
+	return info.Process < j.process
 }
 
 // checkRecovery verifies that recovering this node was necessary, and reports whether the check is complete.

@@ -65,8 +65,8 @@ func (a *appliedWaiters) advance() {
 
 // Wait blocks until the store has applied rev. The error is the context's error, ErrFailed or ErrClosed. It
 // is ErrDiskHangs if this node's disk hangs and other nodes can serve the request instead.
-func (n *core) Wait(ctx context.Context, rev uint64) error {
-	done, cancel := n.applied.wait(rev)
+func (c *core) Wait(ctx context.Context, rev uint64) error {
+	done, cancel := c.applied.wait(rev)
 	if done == nil {
 		return nil
 	}
@@ -77,10 +77,10 @@ func (n *core) Wait(ctx context.Context, rev uint64) error {
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-n.stalled.Changed():
+	case <-c.stalled.Changed():
 		return ErrDiskHangs
-	case <-n.running.Done():
-		return context.Cause(n.running)
+	case <-c.running.Done():
+		return context.Cause(c.running)
 	}
 }
 

@@ -38,39 +38,39 @@ func SharedLog(log Log) Directory { return sharedLog{log} }
 
 type sharedLog struct{ log Log }
 
-func (d sharedLog) Open(context.Context, string) (Log, error)   { return d.log, nil }
-func (d sharedLog) Follow(context.Context, string) (Log, error) { return d.log, nil }
-func (d sharedLog) Peek(string) Log                             { return d.log }
+func (l sharedLog) Open(context.Context, string) (Log, error)   { return l.log, nil }
+func (l sharedLog) Follow(context.Context, string) (Log, error) { return l.log, nil }
+func (l sharedLog) Peek(string) Log                             { return l.log }
 
-func (d sharedLog) Loaded() iter.Seq[Log] { return slices.Values([]Log{d.log}) }
+func (l sharedLog) Loaded() iter.Seq[Log] { return slices.Values([]Log{l.log}) }
 
-func (d sharedLog) List(_ context.Context, after string, limit int) ([]Tenant, error) {
+func (l sharedLog) List(_ context.Context, after string, limit int) ([]Tenant, error) {
 	var tenants []Tenant
-	for _, t := range d.log.Store().TenantsAfter(after, limit) {
-		tenants = append(tenants, d.describe(t))
+	for _, t := range l.log.Store().TenantsAfter(after, limit) {
+		tenants = append(tenants, l.describe(t))
 	}
-	if d.log.Store().IsDropped() {
+	if l.log.Store().IsDropped() {
 		// The node dropped its data to load a snapshot, so the list may be incomplete.
 		return nil, store.ErrDropped
 	}
 	return tenants, nil
 }
 
-func (d sharedLog) Describe(_ context.Context, names []string) ([]Tenant, error) {
+func (l sharedLog) Describe(_ context.Context, names []string) ([]Tenant, error) {
 	var tenants []Tenant
 	for _, name := range names {
-		if t, exists := d.log.Store().Tenant(name); exists {
-			tenants = append(tenants, d.describe(t))
+		if t, exists := l.log.Store().Tenant(name); exists {
+			tenants = append(tenants, l.describe(t))
 		}
 	}
 	return tenants, nil
 }
 
-func (d sharedLog) describe(info store.TenantInfo) Tenant {
+func (l sharedLog) describe(info store.TenantInfo) Tenant {
 	t := Tenant{TenantInfo: info}
-	t.Cluster, t.ClusterIncarnation = d.log.Store().Identity()
+	t.Cluster, t.ClusterIncarnation = l.log.Store().Identity()
 	// The tenant may have been deleted in the meantime.
-	if v, err := d.log.Store().View(info.Name, 0); err == nil {
+	if v, err := l.log.Store().View(info.Name, 0); err == nil {
 		t.StoreRecord, _, _ = v.Record(store.StoreRecord)
 	}
 	return t

@@ -17,7 +17,7 @@ import (
 // store. The other bits of the ID are an index into the query's locals.
 const localBit store.ObjectID = 1 << 31
 
-func isLocal(n store.ObjectID) bool { return n&localBit != 0 }
+func isLocal(object store.ObjectID) bool { return object&localBit != 0 }
 
 // locals holds the names of a query's local objects, which are the objects that the store does not know. The
 // first two names need no allocation.

@@ -265,19 +265,19 @@ func (x *expander) arrow(t *Tree, e *schema.Arrow, a atom, follow bool) {
 	x.attach(t, leaves, follow)
 }
 
-// read appends a leaf for each visible tuple of object n and shape sh. Each leaf leads to the given program
+// read appends a leaf for each visible tuple of the object with shape sh. Each leaf leads to the given program
 // on the tuple's subject.
-func (x *expander) read(leaves []leaf, n store.ObjectID, sh *shape, program int32) []leaf {
+func (x *expander) read(leaves []leaf, object store.ObjectID, sh *shape, program int32) []leaf {
 	if !x.canContinue() {
 		return leaves
 	}
 
-	for s := range x.w.inspectTupleSet(n, sh) {
+	for s := range x.w.inspectTupleSet(object, sh) {
 		if !s.isVisible() {
 			continue
 		}
 
-		t := x.add(&Tree{Kind: TreeSubject, Tuple: x.w.tupleOf(n, sh, &s)})
+		t := x.add(&Tree{Kind: TreeSubject, Tuple: x.w.tupleOf(object, sh, &s)})
 		x.contextBytes += len(t.Tuple.Context)
 		if x.contextBytes > MaxShownContexts && t.Tuple.Context != "" {
 			t.Tuple.Context = tuple.OmittedContext

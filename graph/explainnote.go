@@ -92,7 +92,7 @@ func (x *explainer) unnamed(typ string, named []store.ObjectID) []string {
 		if s.Type != typ || (s.Relation != "" && s.Relation != tuple.NonUserset) {
 			continue
 		}
-		isNamed := slices.ContainsFunc(named, func(n store.ObjectID) bool { return x.w.object(n) == s.Object() })
+		isNamed := slices.ContainsFunc(named, func(object store.ObjectID) bool { return x.w.object(object) == s.Object() })
 		if name := s.Object().String(); !isNamed && !slices.Contains(names, name) {
 			names = append(names, name)
 		}
@@ -129,10 +129,10 @@ func omittedText(counts []int, hasReadAll bool) string {
 const maxValue = 1024
 
 // caveat describes the evaluation of a tuple's caveat.
-func (x *explainer) caveat(sh *shape, t *tuple.Tuple, f *inspectedTuple) *CaveatUse {
+func (x *explainer) caveat(sh *shape, t *tuple.Tuple, inspected *inspectedTuple) *CaveatUse {
 	c := sh.caveatOf(t)
 	var s Step
-	x.setOutcome(&s, exactly(f.value))
+	x.setOutcome(&s, exactly(inspected.value))
 
 	// Merge the two contexts. The stored one comes last, because its values take precedence.
 	args := map[string]any{}

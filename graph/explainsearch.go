@@ -76,15 +76,15 @@ func (x *explainer) nearTuples(set tupleSetKey, program int32) []inspectedTuple 
 	return tuples[:min(len(tuples), x.w.g.thresholds.MaxShown)]
 }
 
-// isSideBranch reports whether the edge f is irrelevant to the subjects, like another user's group or role
+// isSideBranch reports whether the edge e is irrelevant to the subjects, like another user's group or role
 // binding. An edge is irrelevant if it is denied and does not lead toward the subjects. The only edge in t is
 // always relevant.
-func (x *explainer) isSideBranch(t *topEdges, f *edge) bool {
-	if len(t.edges) == 1 || f.to.program < 0 || !f.bounds.isDenied() {
+func (x *explainer) isSideBranch(t *topEdges, e *edge) bool {
+	if len(t.edges) == 1 || e.to.program < 0 || !e.bounds.isDenied() {
 		return false
 	}
-	s := x.nearMissSearch(f.to.program)
-	return s != nil && !s.has(f.to.object)
+	s := x.nearMissSearch(e.to.program)
+	return s != nil && !s.has(e.to.object)
 }
 
 // maxLen returns an upper bound on the number of tuples in a tuple set. The bound may differ between cluster

@@ -287,28 +287,28 @@ func (x *explainer) tuples(s *Step, a atom, e schema.Expr, pos position) {
 	}
 }
 
-// tuple returns the step for the tuple in f. If the tuple is followed, the step has a child that explains
+// tuple returns the step for the tuple in e. If the tuple is followed, the step has a child that explains
 // where it leads.
-func (x *explainer) tuple(a atom, f *edge, pos position) *Step {
+func (x *explainer) tuple(a atom, e *edge, pos position) *Step {
 	x.stepCount++
-	s := x.tupleStep(a, f, f.bounds)
+	s := x.tupleStep(a, e, e.bounds)
 	switch {
-	case !f.tuple.isVisible() || f.tuple.value.truth == denied:
+	case !e.tuple.isVisible() || e.tuple.value.truth == denied:
 		// The tuple is ignored or its caveat is false, so it is not followed.
-	case f.to.program >= 0:
-		s.Children = []*Step{x.atom(f.to, position{depth: f.depth, level: pos.level})}
-	case f.isHop:
+	case e.to.program >= 0:
+		s.Children = []*Step{x.atom(e.to, position{depth: e.depth, level: pos.level})}
+	case e.isHop:
 		s.Note = s.Tuple.Subject.Type + " has no such relation or permission"
 	}
 	return s
 }
 
-// tupleStep returns a childless step for the tuple in f, with the outcome given by b.
-func (x *explainer) tupleStep(a atom, f *edge, b bounds) *Step {
-	sh := &x.w.g.shapes[f.shape]
-	s := &Step{Kind: StepTuple, Tuple: x.w.tupleOf(a.object, sh, f.tuple), Contextual: f.tuple.contextual != nil, Expired: f.tuple.expired}
+// tupleStep returns a childless step for the tuple in e, with the outcome given by b.
+func (x *explainer) tupleStep(a atom, e *edge, b bounds) *Step {
+	sh := &x.w.g.shapes[e.shape]
+	s := &Step{Kind: StepTuple, Tuple: x.w.tupleOf(a.object, sh, e.tuple), Contextual: e.tuple.contextual != nil, Expired: e.tuple.expired}
 	x.setOutcome(s, b)
-	if !f.tuple.isVisible() {
+	if !e.tuple.isVisible() {
 		s.Note = "ignored, because the schema does not allow this tuple"
 		if s.Expired {
 			s.Note = "expired: it is " + unixnano.Format(x.w.now)
@@ -316,7 +316,7 @@ func (x *explainer) tupleStep(a atom, f *edge, b bounds) *Step {
 		return s
 	}
 	if s.Tuple.Caveat != "" {
-		s.Caveat = x.caveat(sh, s.Tuple, f.tuple)
+		s.Caveat = x.caveat(sh, s.Tuple, e.tuple)
 	}
 	return s
 }

@@ -71,8 +71,8 @@ func (x *explainer) eachNamed(a atom, shape int32, yield func(f edge)) {
 func (x *explainer) eachUserset(a atom, shape int32, depth int, yield func(f edge)) {
 	w := x.w
 	sh := &w.g.shapes[shape]
-	yieldNamed := func(n store.ObjectID) {
-		if s, ok := w.inspectTuple(a.object, sh, n); ok {
+	yieldNamed := func(object store.ObjectID) {
+		if s, ok := w.inspectTuple(a.object, sh, object); ok {
 			yield(x.edgeOf(&s, shape, sh.program, depth))
 		}
 	}
@@ -122,15 +122,15 @@ func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, read tupleSetR
 // tuple leads to.
 const explainedTupleBytes = 256
 
-// tupleSet returns the tuples of object n that have the given shape. It caches the result, so each tuple set
+// tupleSet returns the tuples of the object that have the given shape. It caches the result, so each tuple set
 // is read only once.
-func (x *explainer) tupleSet(n store.ObjectID, shape int32) []inspectedTuple {
-	key := tupleSetKey{n, shape}
+func (x *explainer) tupleSet(object store.ObjectID, shape int32) []inspectedTuple {
+	key := tupleSetKey{object, shape}
 	if set, known := x.sets[key]; known {
 		return set
 	}
 	var set []inspectedTuple
-	for s := range x.w.inspectTupleSet(n, &x.w.g.shapes[shape]) {
+	for s := range x.w.inspectTupleSet(object, &x.w.g.shapes[shape]) {
 		set = append(set, s)
 		x.w.memory.kept += explainedTupleBytes
 	}
@@ -140,11 +140,11 @@ func (x *explainer) tupleSet(n store.ObjectID, shape int32) []inspectedTuple {
 	return set
 }
 
-// edgeOf returns the edge for tuple s. The edge's target is the given program on the tuple's subject. The
+// edgeOf returns the edge for tuple t. The edge's target is the given program on the tuple's subject. The
 // target is not evaluated, so the edge's bounds reflect only the tuple's own caveat and expiry.
-func (x *explainer) edgeOf(s *inspectedTuple, shape, program int32, depth int) edge {
+func (x *explainer) edgeOf(t *inspectedTuple, shape, program int32, depth int) edge {
 	x.scan()
-	return edge{tuple: s, shape: shape, to: atom{program, s.subject}, depth: depth, bounds: exactly(s.value)}
+	return edge{tuple: t, shape: shape, to: atom{program, t.subject}, depth: depth, bounds: exactly(t.value)}
 }
 
 // scan counts a visit to a cached tuple, and regularly yields to the scheduler. The walk normally yields as
@@ -157,10 +157,10 @@ func (x *explainer) scan() {
 }
 
 // follow is like edgeOf, but also evaluates the edge's target and includes the result in the edge's bounds.
-func (x *explainer) follow(s *inspectedTuple, shape, program int32, depth int) edge {
-	f := x.edgeOf(s, shape, program, depth)
+func (x *explainer) follow(t *inspectedTuple, shape, program int32, depth int) edge {
+	f := x.edgeOf(t, shape, program, depth)
 	switch {
-	case s.value.truth == denied:
+	case t.value.truth == denied:
 		// The tuple does not count, so its subject need not be evaluated.
 	case program < 0:
 		f.bounds = exactly(value{truth: denied})
@@ -258,9 +258,9 @@ type chooser struct {
 	named  []store.ObjectID
 }
 
-func (c *chooser) add(f edge) {
+func (c *chooser) add(e edge) {
 	if c.seen != nil {
-		key := tupleKey{tupleSetKey{shape: f.shape}, f.tuple.subject}
+		key := tupleKey{tupleSetKey{shape: e.shape}, e.tuple.subject}
 		if c.seen[key] {
 			return
 		}
@@ -268,16 +268,16 @@ func (c *chooser) add(f edge) {
 	}
 
 	c.n++
-	if l := f.bounds.high.truth; len(c.best[l]) < c.x.w.g.thresholds.MaxShown {
-		c.best[l] = append(c.best[l], f)
+	if l := e.bounds.high.truth; len(c.best[l]) < c.x.w.g.thresholds.MaxShown {
+		c.best[l] = append(c.best[l], e)
 	}
-	c.counts[c.x.outcome(f.bounds)]++
+	c.counts[c.x.outcome(e.bounds)]++
 
-	if n := len(c.shapes); n == 0 || c.shapes[n-1] != f.shape {
-		c.shapes = append(c.shapes, f.shape)
+	if n := len(c.shapes); n == 0 || c.shapes[n-1] != e.shape {
+		c.shapes = append(c.shapes, e.shape)
 	}
-	if c.x.w.g.shapes[f.shape].form == plain {
-		c.named = append(c.named, f.tuple.subject)
+	if c.x.w.g.shapes[e.shape].form == plain {
+		c.named = append(c.named, e.tuple.subject)
 	}
 }
 

@@ -281,7 +281,7 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 	case *schema.Arrow:
 		out = x.evaluateArrow(a, e, depth)
 	default: // *schema.This or nil
-		x.eachDirect(a, depth, x.possibleTuples, func(f edge) { out = out.or(f.bounds) })
+		x.eachDirect(a, depth, x.possibleTuples, func(ed edge) { out = out.or(ed.bounds) })
 	}
 
 	if !x.canContinue() {
@@ -295,7 +295,7 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 func (x *explainer) evaluateArrow(a atom, e *schema.Arrow, depth int) bounds {
 	if !e.All {
 		out := exactly(value{truth: denied})
-		x.eachArrow(a, e, depth, x.possibleTuples, func(f edge) { out = out.or(f.bounds) })
+		x.eachArrow(a, e, depth, x.possibleTuples, func(ed edge) { out = out.or(ed.bounds) })
 		return out
 	}
 	out := exactly(value{truth: allowed})

@@ -138,9 +138,9 @@ func (c *factCollector) addConstraints() {
 	}
 }
 
-// addRelation adds facts for all tuple sets of a relation on object n. It returns the subjects of the
+// addRelation adds facts for all tuple sets of a relation on the object. It returns the subjects of the
 // relation's stored tuples.
-func (c *factCollector) addRelation(n store.ObjectID, typ, relation string) (subjects []store.ObjectID) {
+func (c *factCollector) addRelation(object store.ObjectID, typ, relation string) (subjects []store.ObjectID) {
 	g := c.w.g
 	program, ok := g.types[g.typeIndex[typ]].relations[relation]
 	if !ok {
@@ -148,8 +148,8 @@ func (c *factCollector) addRelation(n store.ObjectID, typ, relation string) (sub
 	}
 	shapes := g.shapesOf(program)
 	for i := range shapes {
-		c.addTupleSet(tupleRead{shape: &shapes[i], object: n, isTupleSet: true})
-		for set := c.w.tupleSet(n, &shapes[i]); c.w.step(&set.stored); {
+		c.addTupleSet(tupleRead{shape: &shapes[i], object: object, isTupleSet: true})
+		for set := c.w.tupleSet(object, &shapes[i]); c.w.step(&set.stored); {
 			subjects = append(subjects, set.stored.Version().Subject)
 		}
 	}

@@ -163,8 +163,8 @@ func (w *walk) groupMasks(c *closure) []store.ShapeMask {
 	return c.masks
 }
 
-// anyGroup evaluates whether object n has a tuple of shape sh that names any group in c.
-func (w *walk) anyGroup(c *closure, n store.ObjectID, sh *shape) value {
+// anyGroup evaluates whether the object has a tuple of shape sh that names any group in c.
+func (w *walk) anyGroup(c *closure, object store.ObjectID, sh *shape) value {
 	out := value{truth: denied}
 	masks := w.groupMasks(c)
 	if !c.mask.Has(sh.id) {
@@ -174,7 +174,7 @@ func (w *walk) anyGroup(c *closure, n store.ObjectID, sh *shape) value {
 		if m.program != sh.program || !masks[i].Has(sh.id) {
 			continue
 		}
-		out = or(out, w.find(n, sh, m.object))
+		out = or(out, w.find(object, sh, m.object))
 		if out.isSettled() {
 			return out
 		}
@@ -287,15 +287,15 @@ func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.ObjectI
 
 // addGroup appends a group to the closure that starts at w.groups.all[from]. It returns false if the closure
 // is full.
-func (w *walk) addGroup(from int, m group) bool {
+func (w *walk) addGroup(from int, g group) bool {
 	if len(w.groups.all)-from == w.g.thresholds.MaxGroups {
 		return false
 	}
-	w.groups.all = append(w.groups.all, m)
+	w.groups.all = append(w.groups.all, g)
 	return true
 }
 
 // closureContains reports whether the closure that starts at w.groups.all[from] contains the given group.
-func (w *walk) closureContains(from int, program int32, n store.ObjectID) bool {
-	return slices.Contains(w.groups.all[from:], group{program, n})
+func (w *walk) closureContains(from int, program int32, object store.ObjectID) bool {
+	return slices.Contains(w.groups.all[from:], group{program, object})
 }

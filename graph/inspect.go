@@ -27,13 +27,13 @@ type inspectedTuple struct {
 	expired bool
 }
 
-// inspectTupleSet yields all tuples of object n and shape sh, including expired tuples and tuples that the
+// inspectTupleSet yields all tuples of the object with shape sh, including expired tuples and tuples that the
 // schema does not allow. Contextual tuples come first. If the query fails, the sequence ends early and w.err
 // is set.
-func (w *walk) inspectTupleSet(n store.ObjectID, sh *shape) iter.Seq[inspectedTuple] {
+func (w *walk) inspectTupleSet(object store.ObjectID, sh *shape) iter.Seq[inspectedTuple] {
 	return func(yield func(inspectedTuple) bool) {
 		if w.contextual != nil {
-			tuples := w.contextual.tupleSet(n, sh.id)
+			tuples := w.contextual.tupleSet(object, sh.id)
 			for i := range tuples {
 				if s := w.inspectContextual(sh, &tuples[i]); !w.chargeRead() || !yield(s) {
 					return
@@ -41,13 +41,13 @@ func (w *walk) inspectTupleSet(n store.ObjectID, sh *shape) iter.Seq[inspectedTu
 			}
 		}
 
-		if isLocal(n) {
+		if isLocal(object) {
 			return
 		}
-		it := w.view.Forward(n, sh.id)
+		it := w.view.Forward(object, sh.id)
 		for w.step(&it) {
 			f := it.Version()
-			if w.contextual != nil && w.contextual.find(n, sh.id, f.Subject) != nil {
+			if w.contextual != nil && w.contextual.find(object, sh.id, f.Subject) != nil {
 				continue
 			}
 			if s := w.inspectStored(sh, &f); !w.chargeRead() || !yield(s) {
@@ -57,68 +57,68 @@ func (w *walk) inspectTupleSet(n store.ObjectID, sh *shape) iter.Seq[inspectedTu
 	}
 }
 
-// inspectTuple returns the tuple with object n, shape sh and the given subject, and whether it exists.
-func (w *walk) inspectTuple(n store.ObjectID, sh *shape, subject store.ObjectID) (inspectedTuple, bool) {
+// inspectTuple returns the tuple with the given object, shape sh and the given subject, and whether it exists.
+func (w *walk) inspectTuple(object store.ObjectID, sh *shape, subject store.ObjectID) (inspectedTuple, bool) {
 	if !w.chargeRead() {
 		return inspectedTuple{}, false
 	}
 	if w.contextual != nil {
-		if f := w.contextual.find(n, sh.id, subject); f != nil {
+		if f := w.contextual.find(object, sh.id, subject); f != nil {
 			return w.inspectContextual(sh, f), true
 		}
 	}
-	if subject == 0 || isLocal(n) || isLocal(subject) {
+	if subject == 0 || isLocal(object) || isLocal(subject) {
 		return inspectedTuple{}, false
 	}
-	f, ok, passed := w.view.FindCounted(n, sh.id, subject)
+	f, ok, passed := w.view.FindCounted(object, sh.id, subject)
 	if (passed > 0 && !w.skip(passed)) || !ok {
 		return inspectedTuple{}, false
 	}
 	return w.inspectStored(sh, &f), true
 }
 
-func (w *walk) inspectStored(sh *shape, f *store.TupleVersion) inspectedTuple {
-	v, visible := w.evalTuple(sh, f)
-	return w.withVisibility(inspectedTuple{subject: f.Subject, caveat: f.Caveat, expires: f.Expires, value: v}, visible)
+func (w *walk) inspectStored(sh *shape, version *store.TupleVersion) inspectedTuple {
+	v, visible := w.evalTuple(sh, version)
+	return w.withVisibility(inspectedTuple{subject: version.Subject, caveat: version.Caveat, expires: version.Expires, value: v}, visible)
 }
 
-func (w *walk) inspectContextual(sh *shape, f *contextualTuple) inspectedTuple {
-	v, visible := w.evalContextual(sh, f)
-	return w.withVisibility(inspectedTuple{subject: f.subject, contextual: f, expires: f.expires, value: v}, visible)
+func (w *walk) inspectContextual(sh *shape, t *contextualTuple) inspectedTuple {
+	v, visible := w.evalContextual(sh, t)
+	return w.withVisibility(inspectedTuple{subject: t.subject, contextual: t, expires: t.expires, value: v}, visible)
 }
 
-// withVisibility records in s why the tuple is invisible, if it is, and returns s.
-func (w *walk) withVisibility(s inspectedTuple, visible bool) inspectedTuple {
-	isHidden := s.contextual != nil && s.contextual.isHidden
-	s.expired = isHidden || (s.expires != 0 && w.now >= s.expires)
-	s.notAllowed = !visible && !s.expired
-	return s
+// withVisibility records in t why the tuple is invisible, if it is, and returns t.
+func (w *walk) withVisibility(t inspectedTuple, visible bool) inspectedTuple {
+	isHidden := t.contextual != nil && t.contextual.isHidden
+	t.expired = isHidden || (t.expires != 0 && w.now >= t.expires)
+	t.notAllowed = !visible && !t.expired
+	return t
 }
 
 // isVisible reports whether a check would use the tuple: it has not expired, and the schema allows it.
 func (t *inspectedTuple) isVisible() bool { return !t.notAllowed && !t.expired }
 
-// tupleOf converts s, a tuple of object n and shape sh, from IDs back to names.
-func (w *walk) tupleOf(n store.ObjectID, sh *shape, s *inspectedTuple) *tuple.Tuple {
+// tupleOf converts a tuple of the object with shape sh from IDs back to names.
+func (w *walk) tupleOf(object store.ObjectID, sh *shape, inspected *inspectedTuple) *tuple.Tuple {
 	symbols := w.view.Symbols()
-	subject := w.object(s.subject)
+	subject := w.object(inspected.subject)
 	key := symbols.Shape(sh.id)
 	t := &tuple.Tuple{
-		Object:     w.object(n),
+		Object:     w.object(object),
 		Relation:   symbols.Name(key.Relation),
 		Subject:    tuple.Subject{Type: subject.Type, ID: subject.ID},
-		ExpireTime: unixnano.Expiry(s.expires),
+		ExpireTime: unixnano.Expiry(inspected.expires),
 	}
 	if sh.form == userset {
 		t.Subject.Relation = symbols.Name(key.SubjectRelation)
 	}
 
 	switch {
-	case s.contextual == nil && s.caveat != 0:
-		name, context := w.view.Caveat(s.caveat)
+	case inspected.contextual == nil && inspected.caveat != 0:
+		name, context := w.view.Caveat(inspected.caveat)
 		t.Caveat, t.Context = symbols.Name(name), context
-	case s.contextual != nil && s.contextual.trait != nil:
-		t.Caveat, t.Context = s.contextual.trait.name, s.contextual.context
+	case inspected.contextual != nil && inspected.contextual.trait != nil:
+		t.Caveat, t.Context = inspected.contextual.trait.name, inspected.contextual.context
 	}
 	return t
 }

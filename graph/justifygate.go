@@ -147,25 +147,25 @@ func (j *justifier) addInputs(g *gate) {
 	}
 }
 
-// operand returns a gate input that evaluates rewrite i on object n. The input is a constant if the schema
+// operand returns a gate input that evaluates rewrite i on the object. The input is a constant if the schema
 // alone decides it.
-func (j *justifier) operand(kind inputKind, i int32, n store.ObjectID) input {
+func (j *justifier) operand(kind inputKind, i int32, object store.ObjectID) input {
 	if !j.w.reaches(i) {
 		return constantInput(kind == negatedCircuit)
 	}
-	return input{kind: kind, rewrite: i, object: n}
+	return input{kind: kind, rewrite: i, object: object}
 }
 
-// call returns a gate input that evaluates the given program on object n. The program is -1 if an arrow leads
+// call returns a gate input that evaluates the given program on the object. The program is -1 if an arrow leads
 // to a type that lacks the arrow's target.
-func (j *justifier) call(kind inputKind, program int32, n store.ObjectID) input {
+func (j *justifier) call(kind inputKind, program int32, object store.ObjectID) input {
 	switch {
 	case program < 0:
 		return constantInput(false)
-	case j.w.member(program, n).truth == allowed:
+	case j.w.member(program, object).truth == allowed:
 		return constantInput(true)
 	}
-	return j.operand(kind, j.w.g.programs[program].body, n)
+	return j.operand(kind, j.w.g.programs[program].body, object)
 }
 
 // add appends an input to g. If the input's data was written after j.stableSince, add replaces it with a

@@ -20,11 +20,11 @@ type resultBuffer struct {
 	ids         [maxBuffered]string
 }
 
-// emitAllowed adds n to the results as allowed. The result may wait in the buffer until the next flush.
-func (l *list) emitAllowed(n store.ObjectID) {
+// emitAllowed adds the object to the results as allowed. The result may wait in the buffer until the next flush.
+func (l *list) emitAllowed(object store.ObjectID) {
 	switch {
 	case l.prefix != "" || !l.noIDs:
-		l.emitAllowedNamed(n)
+		l.emitAllowedNamed(object)
 	default:
 		l.position++
 		if l.position > l.skip && !l.stopped {
@@ -34,9 +34,9 @@ func (l *list) emitAllowed(n store.ObjectID) {
 }
 
 // emitAllowedNamed is the slow path of emitAllowed, for lists that need the name of each result.
-func (l *list) emitAllowedNamed(n store.ObjectID) {
-	if isLocal(n) {
-		if id, isRequested := l.candidate(n); isRequested {
+func (l *list) emitAllowedNamed(object store.ObjectID) {
+	if isLocal(object) {
+		if id, isRequested := l.candidate(object); isRequested {
 			l.emit(Listed{ID: id, Decision: Allowed})
 		}
 		return
@@ -46,7 +46,7 @@ func (l *list) emitAllowedNamed(n store.ObjectID) {
 		return
 	}
 	buf := &l.buffered
-	buf.objects[buf.n] = n
+	buf.objects[buf.n] = object
 	buf.positions[buf.n] = l.position
 	buf.n++
 	if buf.n == buf.capacity {

@@ -12,20 +12,20 @@ type decider struct {
 	warm bool
 }
 
-// decide checks a program on object n, starting at the given depth. Each decision has the read limit of a
+// decide checks a program on the object, starting at the given depth. Each decision has the read limit of a
 // single check, and its reads also count toward the list's limit.
-func (l *list) decide(d *decider, program int32, n store.ObjectID, depth int) (a Result, err error) {
+func (l *list) decide(d *decider, program int32, object store.ObjectID, depth int) (r Result, err error) {
 	w := l.walkFor(d)
 	for {
 		w.nextDecision(depth)
-		err = w.evalQuery(program, n, &a)
+		err = w.evalQuery(program, object, &r)
 		// Earlier decisions may have used up the bits for missing parameters. Several names then share one
-		// bit, which would make a.Missing imprecise. In that case finishDecision resets the walk, and the
+		// bit, which would make r.Missing imprecise. In that case finishDecision resets the walk, and the
 		// loop retries the decision.
 		sharesBits := d.warm && len(w.caveats.missing) > sharedMissingBit
 		l.finishDecision(d)
 		if !sharesBits {
-			return a, err
+			return r, err
 		}
 	}
 }

@@ -175,19 +175,19 @@ func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 	}
 }
 
-// follow follows each of the edges from object n.
-func (l *objectList) follow(edges []reverseEdge, n store.ObjectID, from origin) {
+// follow follows each of the edges from the object.
+func (l *objectList) follow(edges []reverseEdge, object store.ObjectID, from origin) {
 	for i := range edges {
 		if !l.canContinue() {
 			return
 		}
-		l.step(&edges[i], n, from)
+		l.step(&edges[i], object, from)
 	}
 }
 
-// step follows one edge from object n, and adds the states that it leads to.
-func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
-	if n == 0 {
+// step follows one edge from the object, and adds the states that it leads to.
+func (l *objectList) step(edge *reverseEdge, object store.ObjectID, from origin) {
+	if object == 0 {
 		// No tuple names this subject.
 		return
 	}
@@ -198,7 +198,7 @@ func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
 	}
 	if edge.shape < 0 {
 		if l.canContinue() {
-			l.addState(edge, n, from)
+			l.addState(edge, object, from)
 		}
 		return
 	}
@@ -208,17 +208,17 @@ func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
 	if !l.canContinue() || !reader.chargeRead() {
 		return
 	}
-	if !l.stepContextual(edge, sh, n, from) || isLocal(n) {
+	if !l.stepContextual(edge, sh, object, from) || isLocal(object) {
 		return
 	}
 
-	it := l.view.Reverse(n, sh.id)
+	it := l.view.Reverse(object, sh.id)
 	for reader.step(&it) {
 		if !reader.chargeRead() {
 			return
 		}
 		f := it.Version()
-		if reader.contextual != nil && reader.contextual.find(f.Object, sh.id, n) != nil {
+		if reader.contextual != nil && reader.contextual.find(f.Object, sh.id, object) != nil {
 			continue
 		}
 		v, _ := reader.evalTuple(sh, &f)
@@ -228,9 +228,9 @@ func (l *objectList) step(edge *reverseEdge, n store.ObjectID, from origin) {
 	}
 }
 
-// stepContextual follows an edge over the contextual tuples that name n. It reports whether the list continues.
-func (l *objectList) stepContextual(edge *reverseEdge, sh *shape, n store.ObjectID, from origin) bool {
-	for _, f := range l.reader.contextual.naming(n, sh.id) {
+// stepContextual follows an edge over the contextual tuples that name the object. It reports whether the list continues.
+func (l *objectList) stepContextual(edge *reverseEdge, sh *shape, object store.ObjectID, from origin) bool {
+	for _, f := range l.reader.contextual.naming(object, sh.id) {
 		if !l.reader.chargeRead() {
 			return false
 		}
@@ -243,7 +243,7 @@ func (l *objectList) stepContextual(edge *reverseEdge, sh *shape, n store.Object
 }
 
 // followTuple follows a tuple with value v to its object. It reports whether the list continues.
-func (l *objectList) followTuple(edge *reverseEdge, n store.ObjectID, v value, from origin) bool {
+func (l *objectList) followTuple(edge *reverseEdge, object store.ObjectID, v value, from origin) bool {
 	switch v.truth {
 	case denied:
 		return true
@@ -251,20 +251,20 @@ func (l *objectList) followTuple(edge *reverseEdge, n store.ObjectID, v value, f
 		return false
 	}
 	from.certain = from.certain && v.truth == allowed
-	l.addState(edge, n, from)
+	l.addState(edge, object, from)
 	return l.canContinue()
 }
 
-// addState records that an edge has led to object n. A state is normally processed only once. The exception
+// addState records that an edge has led to the object. A state is normally processed only once. The exception
 // is an open state that becomes certain.
-func (l *objectList) addState(edge *reverseEdge, n store.ObjectID, from origin) {
+func (l *objectList) addState(edge *reverseEdge, object store.ObjectID, from origin) {
 	from.certain = from.certain && from.isWithin(&l.r.limits)
 	if edge.target == 0 && !l.index.hasEdges(0) {
-		l.addFinal(n, edge.guarded, from.certain)
+		l.addFinal(object, edge.guarded, from.certain)
 		return
 	}
 
-	index := l.states.findOrAdd(edge.target, n)
+	index := l.states.findOrAdd(edge.target, object)
 	s := &l.states.entries[index]
 	switch {
 	case s.mark == isNew && edge.guarded && from.nest < maxNested:
@@ -290,19 +290,19 @@ func (l *objectList) addState(edge *reverseEdge, n store.ObjectID, from origin) 
 }
 
 // addFinal is a shortcut for addState when the edge leads to the requested program and no edges lead on from
-// there. The traversal ends at object n, so no state needs to be stored.
-func (l *objectList) addFinal(n store.ObjectID, isGuarded, isCertain bool) {
+// there. The traversal ends at the object, so no state needs to be stored.
+func (l *objectList) addFinal(object store.ObjectID, isGuarded, isCertain bool) {
 	switch {
 	case !isGuarded && !isCertain:
-		if !l.listed.contains(n) {
-			l.undecided.push(n)
+		if !l.listed.contains(object) {
+			l.undecided.push(object)
 		}
-	case !l.listed.add(n):
+	case !l.listed.add(object):
 		// The object has been handled already.
 	case isGuarded:
-		l.decideObject(n)
+		l.decideObject(object)
 	default:
-		l.emitAllowed(n)
+		l.emitAllowed(object)
 	}
 }
 
@@ -359,17 +359,17 @@ func (l *objectList) processOpen(index int32) {
 	l.follow(l.index.viaTuples[program], n, from)
 }
 
-// decideObject checks the requested permission on object n, and lists the object unless it is denied.
-func (l *objectList) decideObject(n store.ObjectID) {
+// decideObject checks the requested permission on the object, and lists the object unless it is denied.
+func (l *objectList) decideObject(object store.ObjectID) {
 	if l.visit != nil {
-		l.stopped = l.stopped || !l.visit(n)
+		l.stopped = l.stopped || !l.visit(object)
 		return
 	}
-	id, isRequested := l.candidate(n)
+	id, isRequested := l.candidate(object)
 	if !isRequested {
 		return
 	}
-	a, err := l.decide(&l.target, l.r.Program, n, 0)
+	a, err := l.decide(&l.target, l.r.Program, object, 0)
 	if l.reader.err == nil && (err != nil || a.Decision != Denied) {
 		l.emit(Listed{ID: id, Decision: a.Decision, Missing: a.Missing, Err: err})
 	}

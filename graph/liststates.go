@@ -53,10 +53,10 @@ func (t *stateTable) shrink() {
 }
 
 // findOrAdd returns the index of the state for a program and an object, creating the state if necessary.
-func (t *stateTable) findOrAdd(program int32, n store.ObjectID) int32 {
-	index, isNew := t.table.add(program, n)
+func (t *stateTable) findOrAdd(program int32, object store.ObjectID) int32 {
+	index, isNew := t.table.add(program, object)
 	if isNew {
-		t.entries = append(t.entries, state{object: n, program: program})
+		t.entries = append(t.entries, state{object: object, program: program})
 	}
 	return index
 }
@@ -81,19 +81,19 @@ func (s *objectSet) shrink() {
 	}
 }
 
-func (s *objectSet) contains(n store.ObjectID) bool {
-	word, ok := s.table.find(0, n>>6)
-	return ok && s.words[word]>>(n&63)&1 != 0
+func (s *objectSet) contains(object store.ObjectID) bool {
+	word, ok := s.table.find(0, object>>6)
+	return ok && s.words[word]>>(object&63)&1 != 0
 }
 
-// add adds n to the set, and reports whether it was new.
-func (s *objectSet) add(n store.ObjectID) bool {
-	word, isNew := s.table.add(0, n>>6)
+// add adds the object to the set, and reports whether it was new.
+func (s *objectSet) add(object store.ObjectID) bool {
+	word, isNew := s.table.add(0, object>>6)
 	if isNew {
 		s.words = append(s.words, 0)
 	}
 	before := s.words[word]
-	s.words[word] |= 1 << (n & 63)
+	s.words[word] |= 1 << (object & 63)
 	return s.words[word] != before
 }
 

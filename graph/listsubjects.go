@@ -161,8 +161,8 @@ type decisionKey struct {
 }
 
 // equal reports whether two decisions are equal.
-func (k decisionKey) equal(b decisionKey) bool {
-	return k.decision == b.decision && slices.Equal(k.missing, b.missing) && (k.err != nil) == (b.err != nil)
+func (k decisionKey) equal(key decisionKey) bool {
+	return k.decision == key.decision && slices.Equal(k.missing, key.missing) && (k.err != nil) == (key.err != nil)
 }
 
 // runSubjects lists the certain subjects, then the wildcard, and then the subjects that need a check.
@@ -201,10 +201,10 @@ func (l *subjectList) runTasks(c certainty) {
 	}
 }
 
-// markState records that a path with certainty c has reached a program on object n. It returns the index
+// markState records that a path with certainty c has reached a program on the object. It returns the index
 // of the state, and whether this path is more certain than all earlier ones.
-func (l *subjectList) markState(program int32, n store.ObjectID, c certainty) (index int32, isChanged bool) {
-	index = l.states.findOrAdd(program, n)
+func (l *subjectList) markState(program int32, object store.ObjectID, c certainty) (index int32, isChanged bool) {
+	index = l.states.findOrAdd(program, object)
 	s := &l.states.entries[index]
 	if s.mark != 0 && s.mark <= uint8(c)+1 {
 		return index, false
@@ -213,10 +213,10 @@ func (l *subjectList) markState(program int32, n store.ObjectID, c certainty) (i
 	return index, true
 }
 
-// call queues the body of a program on object n, unless an equally certain path has already done so.
-func (l *subjectList) call(program int32, n store.ObjectID, c certainty, s steps) {
+// call queues the body of a program on the object, unless an equally certain path has already done so.
+func (l *subjectList) call(program int32, object store.ObjectID, c certainty, s steps) {
 	if program == l.program {
-		l.addCandidate(n, c) // a userset is a member of itself
+		l.addCandidate(object, c) // a userset is a member of itself
 	}
 	body := l.g.programs[program].body
 	if !l.reader.reaches(body) {
@@ -225,39 +225,39 @@ func (l *subjectList) call(program int32, n store.ObjectID, c certainty, s steps
 	if c == certain && !s.isWithin(&l.r.limits) {
 		c = possible
 	}
-	if at, isChanged := l.markState(program, n, c); isChanged {
+	if at, isChanged := l.markState(program, object, c); isChanged {
 		l.steps++
-		l.todo[c].push(task{state: at, rewrite: body, object: n, steps: s})
+		l.todo[c].push(task{state: at, rewrite: body, object: object, steps: s})
 	}
 }
 
 // addCandidate handles a subject that the list has reached with certainty c. It lists the subject immediately
 // if the queue for c is being processed, and queues it otherwise.
-func (l *subjectList) addCandidate(n store.ObjectID, c certainty) {
+func (l *subjectList) addCandidate(subject store.ObjectID, c certainty) {
 	switch {
-	case !l.canContinue() || l.listed.contains(n):
+	case !l.canContinue() || l.listed.contains(subject):
 		// There is nothing left to do for this subject.
 	case c != l.current:
-		l.todo[c].push(task{state: -1, rewrite: -1, object: n})
+		l.todo[c].push(task{state: -1, rewrite: -1, object: subject})
 	default:
-		l.listSubject(n, c)
+		l.listSubject(subject, c)
 	}
 }
 
-// listSubject lists subject n if it is certain, and otherwise checks it. Each subject is handled only once.
-func (l *subjectList) listSubject(n store.ObjectID, c certainty) {
-	if !l.listed.add(n) {
+// listSubject lists the subject if it is certain, and otherwise checks it. Each subject is handled only once.
+func (l *subjectList) listSubject(subject store.ObjectID, c certainty) {
+	if !l.listed.add(subject) {
 		return
 	}
 	if c == certain {
-		l.emitAllowed(n)
+		l.emitAllowed(subject)
 	} else {
-		l.decideNamed(n, c)
+		l.decideNamed(subject, c)
 	}
 }
 
-// followRewrite follows rewrite i on object n.
-func (l *subjectList) followRewrite(i int32, n store.ObjectID, c certainty, s steps) {
+// followRewrite follows rewrite i on the object.
+func (l *subjectList) followRewrite(i int32, object store.ObjectID, c certainty, s steps) {
 	r := l.g.rewrites[i]
 	if !l.canContinue() || !l.reader.reaches(i) {
 		return
@@ -266,28 +266,28 @@ func (l *subjectList) followRewrite(i int32, n store.ObjectID, c certainty, s st
 	switch r.op {
 	case opSelf:
 		if l.program < 0 && r.from == l.typ {
-			l.addCandidate(n, c)
+			l.addCandidate(object, c)
 		}
 	case opMember:
 		if r.from == l.program {
-			l.addCandidate(n, c)
+			l.addCandidate(object, c)
 		}
 	case opProbe:
-		l.probe(r.span, n, c)
+		l.probe(r.span, object, c)
 	case opMembers:
 		for j := r.from; j < r.to; j++ {
-			l.followTupleSet(j, l.g.shapes[j].program, n, c, s)
+			l.followTupleSet(j, l.g.shapes[j].program, object, c, s)
 		}
 	case opCall:
-		l.call(r.from, n, c, s.deeper(0, 1))
+		l.call(r.from, object, c, s.deeper(0, 1))
 	case opUnion:
 		for _, k := range l.g.children[r.from:r.to] {
-			l.followRewrite(k, n, c, s)
+			l.followRewrite(k, object, c, s)
 		}
 	case opArrow:
-		l.arrow(r.span, n, c, s)
+		l.arrow(r.span, object, c, s)
 	default:
-		l.followGuarded(i, n, c, s)
+		l.followGuarded(i, object, c, s)
 	}
 }
 
@@ -296,21 +296,21 @@ func (l *subjectList) followRewrite(i int32, n store.ObjectID, c certainty, s st
 //
 // The right side of an exclusion can usually be skipped. It matters only for subjects that the base allows.
 // Unless a wildcard is involved, all of those are named in the base's tuples, and are found there.
-func (l *subjectList) followGuarded(i int32, n store.ObjectID, c certainty, s steps) {
+func (l *subjectList) followGuarded(i int32, object store.ObjectID, c certainty, s steps) {
 	if c == certain {
-		l.todo[possible].push(task{state: -1, rewrite: i, object: n, steps: s})
+		l.todo[possible].push(task{state: -1, rewrite: i, object: object, steps: s})
 		return
 	}
 	switch r := l.g.rewrites[i]; r.op {
 	case opIntersection:
-		l.intersection(i, n, c, s)
+		l.intersection(i, object, c, s)
 	case opExclusion:
-		l.followRewrite(r.from, n, c, s)
-		if l.reader.reaches(r.to) && (l.g.cyclic[i] || l.hasUnnamed(r.from, n, s)) {
-			l.todo[negated].push(task{state: -1, rewrite: r.to, object: n, steps: s})
+		l.followRewrite(r.from, object, c, s)
+		if l.reader.reaches(r.to) && (l.g.cyclic[i] || l.hasUnnamed(r.from, object, s)) {
+			l.todo[negated].push(task{state: -1, rewrite: r.to, object: object, steps: s})
 		}
 	case opAll:
-		l.arrow(r.span, n, c, s)
+		l.arrow(r.span, object, c, s)
 	}
 }
 
@@ -318,7 +318,7 @@ func (l *subjectList) followGuarded(i int32, n store.ObjectID, c certainty, s st
 // subject must appear in all of them. It prefers the operand with the fewest subjects, but passes over
 // operands that allow subjects through a wildcard, since their tuples do not name everybody. If no operand
 // qualifies, or if the intersection can depend on its own negation, it follows all operands.
-func (l *subjectList) intersection(i int32, n store.ObjectID, c certainty, s steps) {
+func (l *subjectList) intersection(i int32, object store.ObjectID, c certainty, s steps) {
 	operands := l.g.operandsOf(i)
 	for _, k := range operands {
 		if !l.reader.reaches(k) {
@@ -327,27 +327,27 @@ func (l *subjectList) intersection(i int32, n store.ObjectID, c certainty, s ste
 	}
 
 	if !l.g.cyclic[i] {
-		first := slices.Index(operands, l.narrowOperand(i, n))
+		first := slices.Index(operands, l.narrowOperand(i, object))
 		for j := range operands {
-			if k := operands[(first+j)%len(operands)]; !l.hasUnnamed(k, n, s) {
-				l.followRewrite(k, n, c, s)
+			if k := operands[(first+j)%len(operands)]; !l.hasUnnamed(k, object, s) {
+				l.followRewrite(k, object, c, s)
 				return
 			}
 		}
 	}
 
 	for _, k := range operands {
-		l.followRewrite(k, n, c, s)
+		l.followRewrite(k, object, c, s)
 	}
 }
 
 // narrowOperand returns the operand of intersection i that leads to the fewest subjects, and records new choices.
-func (l *subjectList) narrowOperand(i int32, n store.ObjectID) int32 {
+func (l *subjectList) narrowOperand(i int32, object store.ObjectID) int32 {
 	if l.operands == nil {
 		l.operands = newOperandChooser(l.reader, l.g.thresholds.MaxEstimateReads, l.choices)
 	}
 	before := l.operands.estimates
-	operand := l.operands.fromObject(i, n)
+	operand := l.operands.fromObject(i, object)
 	if l.operands.estimates != before {
 		l.choices = l.operands.choices()
 		l.reader.narrowing.memory.release()
@@ -355,15 +355,15 @@ func (l *subjectList) narrowOperand(i int32, n store.ObjectID) int32 {
 	return operand
 }
 
-// probe adds the subjects that tuples of n name directly.
-func (l *subjectList) probe(shapes span, n store.ObjectID, c certainty) {
+// probe adds the subjects that tuples of the object name directly.
+func (l *subjectList) probe(shapes span, object store.ObjectID, c certainty) {
 	for i := shapes.from; i < shapes.to; i++ {
 		sh := &l.g.shapes[i]
-		if sh.typ != l.typ || l.program >= 0 || l.reader.isAbsent(n, sh) {
+		if sh.typ != l.typ || l.program >= 0 || l.reader.isAbsent(object, sh) {
 			continue
 		}
 
-		for set := l.reader.tupleSet(n, sh); l.canContinue() && l.reader.next(&set); {
+		for set := l.reader.tupleSet(object, sh); l.canContinue() && l.reader.next(&set); {
 			switch {
 			case set.value.truth == denied:
 				// The tuple does not count.
@@ -378,22 +378,22 @@ func (l *subjectList) probe(shapes span, n store.ObjectID, c certainty) {
 	}
 }
 
-func (l *subjectList) arrow(hops span, n store.ObjectID, c certainty, s steps) {
+func (l *subjectList) arrow(hops span, object store.ObjectID, c certainty, s steps) {
 	for _, h := range l.g.hops[hops.from:hops.to] {
 		if h.target >= 0 {
-			l.followTupleSet(h.shape, h.target, n, c, s)
+			l.followTupleSet(h.shape, h.target, object, c, s)
 		}
 	}
 }
 
-// followTupleSet reads the tuples of object n that have the given shape, and queues the given program on each
+// followTupleSet reads the tuples of the object that have the given shape, and queues the given program on each
 // tuple's subject.
-func (l *subjectList) followTupleSet(shape, program int32, n store.ObjectID, c certainty, s steps) {
+func (l *subjectList) followTupleSet(shape, program int32, object store.ObjectID, c certainty, s steps) {
 	sh := &l.g.shapes[shape]
-	if !l.reader.canGrant(program) || l.reader.isAbsent(n, sh) {
+	if !l.reader.canGrant(program) || l.reader.isAbsent(object, sh) {
 		return
 	}
-	for set := l.reader.tupleSet(n, sh); l.canContinue() && l.reader.next(&set); {
+	for set := l.reader.tupleSet(object, sh); l.canContinue() && l.reader.next(&set); {
 		switch set.value.truth {
 		case denied:
 			// The tuple does not count.
@@ -452,22 +452,22 @@ type heldWildcard struct {
 	isYielded bool
 }
 
-// covers reports whether the first pass has shown that subject n is allowed, so that it needs no second check.
-func (h *heldWildcard) covers(n store.ObjectID) bool {
-	return h.isYielded && h.Err == nil && h.Decision == Allowed && !h.excluded.contains(n)
+// covers reports whether the first pass has shown that the subject is allowed, so that it needs no second check.
+func (h *heldWildcard) covers(subject store.ObjectID) bool {
+	return h.isYielded && h.Err == nil && h.Decision == Allowed && !h.excluded.contains(subject)
 }
 
 // excludedBytes estimates the size of an exception to the wildcard, excluding the ID string.
 const excludedBytes = 24
 
-// exclude adds subject n to the exceptions of the held wildcard.
-func (l *subjectList) exclude(n store.ObjectID) {
+// exclude adds the subject to the exceptions of the held wildcard.
+func (l *subjectList) exclude(subject store.ObjectID) {
 	id := ""
 	if !l.noIDs {
-		id = l.reader.object(n).ID
+		id = l.reader.object(subject).ID
 	}
 	l.held.Excluded = append(l.held.Excluded, id)
-	l.held.excluded.add(n)
+	l.held.excluded.add(subject)
 	l.reader.memory.kept += excludedBytes + len(id)
 }
 
@@ -485,16 +485,16 @@ func (l *subjectList) yieldHeld() {
 	l.held.Excluded = nil
 }
 
-// hasUnnamed reports whether rewrite i on object n might allow a subject that no tuple names.
-func (l *subjectList) hasUnnamed(i int32, n store.ObjectID, s steps) bool {
+// hasUnnamed reports whether rewrite i on the object might allow a subject that no tuple names.
+func (l *subjectList) hasUnnamed(i int32, object store.ObjectID, s steps) bool {
 	w := l.walkFor(&l.unnamed)
 	w.nextDecision(int(s.depth))
-	v := w.eval(i, n)
+	v := w.eval(i, object)
 	l.finishDecision(&l.unnamed)
 	return v.truth != denied
 }
 
-// decideNamed checks subject n and lists it if necessary.
+// decideNamed checks the subject and lists it if necessary.
 //
 // If "*" is not in the list, the subject is listed unless it is denied. If "*" is in the list, the subject is
 // listed unless "*" already covers it. That requires all of the following:
@@ -502,22 +502,22 @@ func (l *subjectList) hasUnnamed(i int32, n store.ObjectID, s steps) bool {
 //   - The subject was reached only through a negation.
 //   - It has the same decision as "*".
 //   - It is not an exception.
-func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
+func (l *subjectList) decideNamed(subject store.ObjectID, c certainty) {
 	id := ""
 	isRequested := true
 	if !l.held.isCollecting {
-		id, isRequested = l.candidate(n)
+		id, isRequested = l.candidate(subject)
 	}
 	if !isRequested {
 		return
 	}
 
 	got := l.common
-	if !l.held.covers(n) {
-		got = l.checkNamed(n)
+	if !l.held.covers(subject) {
+		got = l.checkNamed(subject)
 	}
 
-	// Even if n and "*" are both conditional, some context may allow "*" but deny n. This holds however n was
+	// Even if both are conditional, some context may allow "*" but deny the subject. This holds however it was
 	// reached, because another tuple may revoke what that path grants.
 	isException := l.exceptions && l.common.decision != Denied && got.decision != Allowed
 	isCoveredByWildcard := c == negated && got.equal(l.common) && !isException
@@ -526,7 +526,7 @@ func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	}
 
 	if l.held.isCollecting && (got.err != nil || got.decision != Allowed) {
-		l.exclude(n)
+		l.exclude(subject)
 	}
 	switch isDenied := got.err == nil && got.decision == Denied; {
 	case isDenied && (!l.wildcardListed || l.attachesExceptions):
@@ -538,9 +538,9 @@ func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	}
 }
 
-// checkNamed checks the permission for subject n.
-func (l *subjectList) checkNamed(n store.ObjectID) decisionKey {
-	l.r.inline[0].ID = n
+// checkNamed checks the permission for the subject.
+func (l *subjectList) checkNamed(subject store.ObjectID) decisionKey {
+	l.r.inline[0].ID = subject
 	w := l.walkFor(&l.named)
 	// If a reverse search paid off for one subject, it probably will for the next, so start it immediately.
 	isEager := w.narrowing.isEager || w.narrowing.hasCompleted

@@ -122,10 +122,10 @@ func (m *memo) shrink() {
 }
 
 // entry returns the index of the entry for a program and an object, creating the entry if necessary.
-func (m *memo) entry(program int32, n store.ObjectID) (index int32, isNew bool) {
-	index, isNew = m.table.add(program, n)
+func (m *memo) entry(program int32, object store.ObjectID) (index int32, isNew bool) {
+	index, isNew = m.table.add(program, object)
 	if isNew {
-		m.entries = append(m.entries, entry{program: program, object: n})
+		m.entries = append(m.entries, entry{program: program, object: object})
 	}
 	return index, isNew
 }
@@ -216,14 +216,14 @@ func (w *walk) fixpoint(index int32) value {
 }
 
 // body evaluates the expression of a program.
-func (w *walk) body(program int32, n store.ObjectID) value {
+func (w *walk) body(program int32, object store.ObjectID) value {
 	p := &w.g.programs[program]
 	if p.search >= 0 && w.canUseSearch() {
-		if v, ok := w.search(p.search, n); ok {
+		if v, ok := w.search(p.search, object); ok {
 			return v
 		}
 	}
-	return w.eval(p.body, n)
+	return w.eval(p.body, object)
 }
 
 // complete sets the state of an entry that has been evaluated. The mark argument is len(m.provisional) at the

@@ -109,57 +109,57 @@ type searchAccount struct {
 }
 
 // begin discards all reverse searches, in preparation for a new query.
-func (e *narrowing) begin(mode SearchMode, idle int) {
-	e.end()
-	e.isEager = mode == SearchRandomly || mode == SearchForced
-	e.hasCompleted = false
-	e.isOff = mode == SearchNever
-	e.memoryErr = nil
-	e.root.isActive = false
-	e.root.path = nil
-	e.nextDecision(idle)
+func (n *narrowing) begin(mode SearchMode, idle int) {
+	n.end()
+	n.isEager = mode == SearchRandomly || mode == SearchForced
+	n.hasCompleted = false
+	n.isOff = mode == SearchNever
+	n.memoryErr = nil
+	n.root.isActive = false
+	n.root.path = nil
+	n.nextDecision(idle)
 }
 
 // nextDecision prepares for another decision about the same subjects. It keeps the reverse searches. The
 // argument is the number of tuples to follow before using them.
-func (e *narrowing) nextDecision(idle int) {
-	e.idle = idle
-	if e.isEager {
-		e.idle = 0
+func (n *narrowing) nextDecision(idle int) {
+	n.idle = idle
+	if n.isEager {
+		n.idle = 0
 	}
 }
 
 // end ends all searches.
-func (e *narrowing) end() {
-	for _, s := range e.searches {
+func (n *narrowing) end() {
+	for _, s := range n.searches {
 		s.end()
 	}
-	e.searches = e.searches[:0]
-	e.begun = 0
-	e.bytes = 0
+	n.searches = n.searches[:0]
+	n.begun = 0
+	n.bytes = 0
 }
 
 // isIdle counts one tuple that the walk follows, and reports whether the decision is still too small to use
 // reverse searches.
-func (e *narrowing) isIdle() bool {
-	e.idle--
-	return e.idle >= 0
+func (n *narrowing) isIdle() bool {
+	n.idle--
+	return n.idle >= 0
 }
 
 // anyTarget evaluates the given program on the subject of each tuple in a tuple set, and returns the union of
-// the values. The tuple set has object n and shape sh. Subjects that a complete reverse search has ruled out
+// the values. The tuple set belongs to the object and has shape sh. Subjects that a complete reverse search has ruled out
 // are skipped.
-func (w *walk) anyTarget(n store.ObjectID, sh *shape, program int32) value {
+func (w *walk) anyTarget(object store.ObjectID, sh *shape, program int32) value {
 	out := value{truth: denied}
 	isSpeculative := w.narrowing.root.path != nil
 	if isSpeculative {
-		out = w.followPath(n, sh, program)
+		out = w.followPath(object, sh, program)
 		if out.isSettled() {
 			return out
 		}
 	}
 
-	for set, read := w.tupleSet(n, sh), 0; w.nextOrInvisible(&set); read++ {
+	for set, read := w.tupleSet(object, sh), 0; w.nextOrInvisible(&set); read++ {
 		if !w.narrowing.isIdle() {
 			switch s := w.narrow(goal(program)); {
 			case w.hasEnded():
@@ -169,7 +169,7 @@ func (w *walk) anyTarget(n store.ObjectID, sh *shape, program int32) value {
 			case s == nil:
 				// There is no complete reverse search, so this tuple cannot be skipped.
 			case read >= len(s.objects):
-				return or(out, w.anyAmong(n, sh, program, s.objects))
+				return or(out, w.anyAmong(object, sh, program, s.objects))
 			case !s.has(set.subject):
 				continue
 			}
@@ -184,10 +184,10 @@ func (w *walk) anyTarget(n store.ObjectID, sh *shape, program int32) value {
 }
 
 // anyAmong is like anyTarget, but considers only tuples that name one of the given subjects.
-func (w *walk) anyAmong(n store.ObjectID, sh *shape, program int32, subjects []store.ObjectID) value {
+func (w *walk) anyAmong(object store.ObjectID, sh *shape, program int32, subjects []store.ObjectID) value {
 	out := value{truth: denied}
 	for _, subject := range subjects {
-		out = or(out, w.evalTarget(&tupleSetIter{subject: subject, value: w.find(n, sh, subject)}, program))
+		out = or(out, w.evalTarget(&tupleSetIter{subject: subject, value: w.find(object, sh, subject)}, program))
 		if out.isSettled() {
 			break
 		}
@@ -232,10 +232,10 @@ func (w *walk) narrow(to goal) *reverseSearch {
 }
 
 // isRuledOut reports whether a complete reverse search has shown that the goal denies the subjects on object
-// n.
-func (w *walk) isRuledOut(to goal, n store.ObjectID) bool {
+// the object.
+func (w *walk) isRuledOut(to goal, object store.ObjectID) bool {
 	s := w.searchFor(to)
-	return s.isUsable() && !s.has(n)
+	return s.isUsable() && !s.has(object)
 }
 
 func (s *pacedSearch) isUsable() bool { return s.progress.isComplete && !s.isOff }

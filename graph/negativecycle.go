@@ -50,13 +50,13 @@ func (w *walk) abortForSolver(index int32) value {
 	return value{truth: aborted}
 }
 
-// solve evaluates a program on object n with a new solver. If the solver cannot determine the value, solve
+// solve evaluates a program on the object with a new solver. If the solver cannot determine the value, solve
 // returns the failure saved in w.cycle.
-func (w *walk) solve(program int32, n store.ObjectID) value {
+func (w *walk) solve(program int32, object store.ObjectID) value {
 	s := &solver{}
 	w.solver = s
 	w.memo.reset()
-	w.solverValue(program, n)
+	w.solverValue(program, object)
 
 	for changed := true; changed; {
 		changed = false
@@ -78,22 +78,22 @@ func (w *walk) solve(program int32, n store.ObjectID) value {
 	return low
 }
 
-// solverValue returns the solver's current value for a program on object n. If necessary, it adds a memo
+// solverValue returns the solver's current value for a program on the object. If necessary, it adds a memo
 // entry, which the current round will evaluate.
-func (w *walk) solverValue(program int32, n store.ObjectID) value {
+func (w *walk) solverValue(program int32, object store.ObjectID) value {
 	s := w.solver
 	m := &w.memo
-	if _, ok := m.table.find(program, n); !ok {
+	if _, ok := m.table.find(program, object); !ok {
 		if w.depth > w.limits.Depth {
 			return w.tooDeep()
 		}
-		index, _ := m.entry(program, n)
+		index, _ := m.entry(program, object)
 		m.entries[index].depth = int32(w.depth)
 		s.lows = append(s.lows, value{truth: denied})
 		s.highs = append(s.highs, value{truth: allowed})
 	}
 
-	index, _ := m.entry(program, n)
+	index, _ := m.entry(program, object)
 	switch {
 	case !s.fixed:
 		return m.entries[index].value
@@ -156,16 +156,16 @@ func (w *walk) round(high bool) (changed, ok bool) {
 	return changed, true
 }
 
-// negate returns a bound for the negation of rewrite i on object n. It returns the upper bound if s.high is
+// negate returns a bound for the negation of rewrite i on the object. It returns the upper bound if s.high is
 // set, and the lower bound otherwise. To find the bound, it negates each truth value that the rewrite could
 // have.
-func (s *solver) negate(w *walk, i int32, n store.ObjectID) value {
+func (s *solver) negate(w *walk, i int32, object store.ObjectID) value {
 	fixed, high := s.fixed, s.high
 	s.fixed = true
 	s.high = false
-	low := w.eval(i, n)
+	low := w.eval(i, object)
 	s.high = true
-	top := w.eval(i, n)
+	top := w.eval(i, object)
 	s.fixed, s.high = fixed, high
 	if low.truth == aborted || top.truth == aborted {
 		return value{truth: aborted}

@@ -96,13 +96,13 @@ func newSubjectEstimator(w *walk, index *reverseIndex) estimator {
 	return s
 }
 
-// fromObject returns the operand of intersection i that leads from object n to the fewest subjects. The
+// fromObject returns the operand of intersection i that leads from the object to the fewest subjects. The
 // choice is made once per intersection, and later calls reuse it for other objects.
-func (c *operandChooser) fromObject(i int32, n store.ObjectID) int32 {
+func (c *operandChooser) fromObject(i int32, object store.ObjectID) int32 {
 	return c.choose(i, func(operand int32) estimator {
 		e := &objectEstimator{chooser: c}
 		e.seen.reset()
-		e.push(operand, n)
+		e.push(operand, object)
 		return e
 	})
 }
@@ -185,12 +185,12 @@ type estimatedSet struct {
 
 func (e *objectEstimator) estimate() estimate { return e.progress }
 
-func (e *objectEstimator) push(i int32, n store.ObjectID) {
-	if isLocal(n) || !e.chooser.w.reaches(i) {
+func (e *objectEstimator) push(i int32, object store.ObjectID) {
+	if isLocal(object) || !e.chooser.w.reaches(i) {
 		return
 	}
-	if _, isNew := e.seen.add(i, n); isNew {
-		e.todo.push(task{rewrite: i, object: n})
+	if _, isNew := e.seen.add(i, object); isNew {
+		e.todo.push(task{rewrite: i, object: object})
 		e.chooser.w.narrowing.bytes += foundStateBytes
 	}
 }
@@ -207,46 +207,46 @@ func (e *objectEstimator) advance(w *walk) {
 	}
 }
 
-// follow counts the tuples that rewrite i reads on object n, and queues the rewrites that it leads to.
-func (e *objectEstimator) follow(w *walk, i int32, n store.ObjectID) {
+// follow counts the tuples that rewrite i reads on the object, and queues the rewrites that it leads to.
+func (e *objectEstimator) follow(w *walk, i int32, object store.ObjectID) {
 	switch g, r := w.g, w.g.rewrites[i]; r.op {
 	case opProbe:
 		for s := r.from; s < r.to; s++ {
 			if sh := &g.shapes[s]; sh.typ == w.subjects[0].Type {
-				e.addTupleSet(w, n, sh, -1)
+				e.addTupleSet(w, object, sh, -1)
 			}
 		}
 	case opMembers:
 		for s := r.from; s < r.to; s++ {
-			e.addTupleSet(w, n, &g.shapes[s], g.shapes[s].program)
+			e.addTupleSet(w, object, &g.shapes[s], g.shapes[s].program)
 		}
 	case opArrow, opAll:
 		for _, h := range g.hops[r.from:r.to] {
 			if h.target >= 0 {
-				e.addTupleSet(w, n, &g.shapes[h.shape], h.target)
+				e.addTupleSet(w, object, &g.shapes[h.shape], h.target)
 			}
 		}
 	case opCall:
-		e.push(g.programs[r.from].body, n)
+		e.push(g.programs[r.from].body, object)
 	case opUnion:
 		for _, k := range g.operandsOf(i) {
-			e.push(k, n)
+			e.push(k, object)
 		}
 	case opIntersection:
-		e.push(e.chooser.fromObject(i, n), n)
+		e.push(e.chooser.fromObject(i, object), object)
 	case opExclusion:
-		e.push(r.from, n)
+		e.push(r.from, object)
 	}
 }
 
 // addTupleSet adds the size of a tuple set to the estimate. It also queues the given program to be followed
 // on the tuples' subjects, unless the program is -1.
-func (e *objectEstimator) addTupleSet(w *walk, n store.ObjectID, sh *shape, program int32) {
-	if w.isAbsent(n, sh) || (program >= 0 && !w.canGrant(program)) {
+func (e *objectEstimator) addTupleSet(w *walk, object store.ObjectID, sh *shape, program int32) {
+	if w.isAbsent(object, sh) || (program >= 0 && !w.canGrant(program)) {
 		return
 	}
 	w.chargeSearchRead()
-	tuples := w.view.Forward(n, sh.id)
+	tuples := w.view.Forward(object, sh.id)
 	size := tuples.MaxLen()
 	if sh.form == wildcard {
 		// A wildcard allows everybody without naming anybody, so a list cannot follow this operand alone.

@@ -257,10 +257,10 @@ func (s *pathSearch) expandAll(v *vertex, e *schema.Arrow) {
 		return
 	}
 	var operands []*vertex
-	s.eachArrow(v.atom, e, v.depth, s.allTuples, func(f edge) {
+	s.eachArrow(v.atom, e, v.depth, s.allTuples, func(ed edge) {
 		s.spend(1)
 		operand := &vertex{}
-		s.connectTuple(operand, v.atom, f)
+		s.connectTuple(operand, v.atom, ed)
 		operands = append(operands, operand)
 	})
 	s.intersect(v, operands)
@@ -281,7 +281,7 @@ func (s *pathSearch) expandArrow(v *vertex, e *schema.Arrow) {
 // expandRelation expands the vertex of a stored relation. It starts with the tuples that name a subject or
 // its wildcard, and skips the usersets if one of those tuples already completes the search.
 func (s *pathSearch) expandRelation(v *vertex) {
-	connect := func(f edge) { s.connectTuple(v, v.atom, f) }
+	connect := func(e edge) { s.connectTuple(v, v.atom, e) }
 	shapes := s.w.g.programs[v.program].shapes
 	for i := shapes.from; i < shapes.to; i++ {
 		if s.w.g.shapes[i].form != userset {
@@ -298,20 +298,20 @@ func (s *pathSearch) expandRelation(v *vertex) {
 	}
 }
 
-// connectTuple connects v to the atom that the edge f leads to. The edge must start at the given atom. Tuples
+// connectTuple connects v to the atom that the edge e leads to. The edge must start at the given atom. Tuples
 // that a check would ignore are skipped.
-func (s *pathSearch) connectTuple(v *vertex, a atom, f edge) {
+func (s *pathSearch) connectTuple(v *vertex, a atom, e edge) {
 	s.work++
-	own := exactly(f.tuple.value)
+	own := exactly(e.tuple.value)
 	if s.outcome(own) <= OutcomeDenied || !s.hasWork() {
 		return
 	}
-	u := use{by: v, branch: branch{tuple: &pathTuple{a, f}}, doubt: s.doubtOf(own)}
-	if f.to.program < 0 {
+	u := use{by: v, branch: branch{tuple: &pathTuple{a, e}}, doubt: s.doubtOf(own)}
+	if e.to.program < 0 {
 		s.apply(u, emptyDerivation(noDoubt))
 		return
 	}
-	below := s.vertexOf(s.definition(f.to), f.depth)
+	below := s.vertexOf(s.definition(e.to), e.depth)
 	s.queue = append(s.queue, below)
 	s.connect(below, u)
 }
@@ -348,12 +348,12 @@ func (s *pathSearch) connect(v *vertex, u use) {
 
 // propagate passes a new derivation to all uses of its vertex, unless better derivations have already
 // replaced it.
-func (s *pathSearch) propagate(n pendingDerivation) {
-	if !slices.Contains(n.vertex.best, n.derivation) {
+func (s *pathSearch) propagate(pending pendingDerivation) {
+	if !slices.Contains(pending.vertex.best, pending.derivation) {
 		return
 	}
-	for _, u := range n.vertex.uses {
-		s.apply(u, n.derivation)
+	for _, u := range pending.vertex.uses {
+		s.apply(u, pending.derivation)
 	}
 }
 

@@ -108,20 +108,20 @@ func (w *walk) subjectsByName() []ResolvedSubject {
 	if len(w.subjects) == 1 {
 		return w.subjects
 	}
-	nameOf := func(n store.ObjectID) string {
-		if n == 0 {
+	nameOf := func(object store.ObjectID) string {
+		if object == 0 {
 			return ""
 		}
-		return w.object(n).ID
+		return w.object(object).ID
 	}
 	return slices.SortedFunc(slices.Values(w.subjects), func(a, b ResolvedSubject) int {
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Program, b.Program), cmp.Compare(nameOf(a.ID), nameOf(b.ID)))
 	})
 }
 
-// has reports whether s has found object n for its goal.
-func (s *reverseSearch) has(n store.ObjectID) bool {
-	_, ok := s.table.find(0, n)
+// has reports whether s has found the object for its goal.
+func (s *reverseSearch) has(object store.ObjectID) bool {
+	_, ok := s.table.find(0, object)
 	return ok
 }
 
@@ -192,9 +192,9 @@ func (s *reverseSearch) openTupleSet(w *walk) {
 	}
 }
 
-// addObject records that the current edge has led to object n.
-func (s *reverseSearch) addObject(w *walk, n store.ObjectID) {
-	s.add(w, foundState{number: s.edge.target, object: n, previous: s.current, shape: s.edge.shape})
+// addObject records that the current edge has led to the object.
+func (s *reverseSearch) addObject(w *walk, object store.ObjectID) {
+	s.add(w, foundState{number: s.edge.target, object: object, previous: s.current, shape: s.edge.shape})
 }
 
 // add records a state if it is new, along with all states that it leads to on the same object.
@@ -223,11 +223,11 @@ func (s *reverseSearch) record(w *walk, state foundState) {
 	}
 }
 
-// pathTo returns the path along which s reached object n. For each tuple set on the path, the map gives the
+// pathTo returns the path along which s reached the object. For each tuple set on the path, the map gives the
 // next object in the direction of the subjects.
-func (s *reverseSearch) pathTo(g *Graph, n store.ObjectID) map[tupleSetID]store.ObjectID {
+func (s *reverseSearch) pathTo(g *Graph, object store.ObjectID) map[tupleSetID]store.ObjectID {
 	path := map[tupleSetID]store.ObjectID{}
-	at, _ := s.table.find(0, n)
+	at, _ := s.table.find(0, object)
 	for state := s.states[at]; state.previous >= 0; state = s.states[state.previous] {
 		if state.shape >= 0 {
 			path[tupleSetID{state.object, g.shapes[state.shape].id}] = s.states[state.previous].object

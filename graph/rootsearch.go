@@ -119,16 +119,16 @@ func (w *walk) speculate(path map[tupleSetID]store.ObjectID) {
 }
 
 // followPath takes the next step along a speculative walk's path. If the path passes through the tuple set of
-// object n and shape sh, followPath evaluates the given program on the next object. Otherwise it returns
+// the object and shape sh, followPath evaluates the given program on the next object. Otherwise it returns
 // denied.
-func (w *walk) followPath(n store.ObjectID, sh *shape, program int32) value {
+func (w *walk) followPath(object store.ObjectID, sh *shape, program int32) value {
 	r := &w.narrowing.root
-	subject, ok := r.path[tupleSetID{n, sh.id}]
+	subject, ok := r.path[tupleSetID{object, sh.id}]
 	if !ok {
 		return value{truth: denied}
 	}
 	r.strayed = 0
-	v := w.anyAmong(n, sh, program, []store.ObjectID{subject})
+	v := w.anyAmong(object, sh, program, []store.ObjectID{subject})
 	r.strayed = 0
 	return v
 }

@@ -25,8 +25,8 @@ type filterColumns struct {
 }
 
 // columnNamed returns the column with the given name, or nil if there is none.
-func (t *filterColumns) columnNamed(name string) *filterColumn {
-	for _, c := range t.columns {
+func (fc *filterColumns) columnNamed(name string) *filterColumn {
+	for _, c := range fc.columns {
 		if c.name == name {
 			return c
 		}
@@ -35,8 +35,8 @@ func (t *filterColumns) columnNamed(name string) *filterColumn {
 }
 
 // columnOf returns the column of a shape, or nil.
-func (t *filterColumns) columnOf(shape int32) *filterColumn {
-	for _, c := range t.columns {
+func (fc *filterColumns) columnOf(shape int32) *filterColumn {
+	for _, c := range fc.columns {
 		if c.shape == shape {
 			return c
 		}
@@ -46,39 +46,39 @@ func (t *filterColumns) columnOf(shape int32) *filterColumn {
 
 // resolveColumns validates the columns of a table whose rows have the given type.
 func (g *Graph) resolveColumns(typ int32, o *FilterOptions) (filterColumns, error) {
-	t := filterColumns{within: predicate.Constant(true)}
+	fc := filterColumns{within: predicate.Constant(true)}
 	for i, name := range o.Columns {
 		field := fmt.Sprintf("columns[%d]", i)
 		s, err := g.shapeOfColumn(typ, field, name)
 		if err != nil {
-			return t, err
+			return fc, err
 		}
 		if sh := &g.shapes[s]; sh.expiring || len(sh.caveats) > 0 {
-			return t, &tuple.FieldError{
+			return fc, &tuple.FieldError{
 				Field: field,
 				Value: name,
 				Hint:  "its tuples may have a caveat or an expiry, which SQL cannot see; omit the column, and the filter lists the affected rows by ID",
 			}
 		}
 
-		if t.columnOf(s) == nil {
-			t.columns = append(t.columns, &filterColumn{name: name, shape: s})
+		if fc.columnOf(s) == nil {
+			fc.columns = append(fc.columns, &filterColumn{name: name, shape: s})
 		}
-		if relation := predicate.RelationOf(name); o.Single.Has(g.types[typ].name, relation) && !slices.Contains(t.single, relation) {
-			t.single = append(t.single, relation)
+		if relation := predicate.RelationOf(name); o.Single.Has(g.types[typ].name, relation) && !slices.Contains(fc.single, relation) {
+			fc.single = append(fc.single, relation)
 		}
 	}
 
 	if o.Within == nil {
-		return t, nil
+		return fc, nil
 	}
 	var err error
-	t.within, err = g.resolveWithin(typ, &t, o.Within)
-	return t, err
+	fc.within, err = g.resolveWithin(typ, &fc, o.Within)
+	return fc, err
 }
 
-func (g *Graph) resolveWithin(typ int32, t *filterColumns, within *ColumnValues) (predicate.Predicate, error) {
-	c := t.columnNamed(within.Column)
+func (g *Graph) resolveWithin(typ int32, fc *filterColumns, within *ColumnValues) (predicate.Predicate, error) {
+	c := fc.columnNamed(within.Column)
 	relation := predicate.RelationOf(within.Column)
 	var hint string
 	switch {
@@ -86,7 +86,7 @@ func (g *Graph) resolveWithin(typ int32, t *filterColumns, within *ColumnValues)
 		hint = "name one of the request's columns"
 	case g.shapes[c.shape].form != plain:
 		hint = "name a column of plain objects, not of usersets or a wildcard"
-	case !slices.Contains(t.single, relation):
+	case !slices.Contains(fc.single, relation):
 		hint = fmt.Sprintf(`a row could have several values in it; add %s#%s to the schema's "single" constraints`, g.types[typ].name, relation)
 	}
 	if hint != "" {
@@ -103,10 +103,10 @@ func (g *Graph) resolveWithin(typ int32, t *filterColumns, within *ColumnValues)
 
 // withinColumns returns the columns to suggest for FilterOptions.Within when a filter is too large. If the
 // largest column is eligible, it is the only suggestion, because restricting another column might not help.
-func (g *Graph) withinColumns(t *filterColumns, largest string) (names []string) {
-	for _, c := range t.columns {
-		hasOneValue := c.name == t.within.Column && len(t.within.IDs) == 1
-		if g.shapes[c.shape].form == plain && slices.Contains(t.single, predicate.RelationOf(c.name)) && !hasOneValue {
+func (g *Graph) withinColumns(fc *filterColumns, largest string) (names []string) {
+	for _, c := range fc.columns {
+		hasOneValue := c.name == fc.within.Column && len(fc.within.IDs) == 1
+		if g.shapes[c.shape].form == plain && slices.Contains(fc.single, predicate.RelationOf(c.name)) && !hasOneValue {
 			names = append(names, c.name)
 		}
 	}

@@ -83,29 +83,29 @@ func (x *rowExceptions) visitNamedRows() {
 }
 
 // visit checks a row that the base may get wrong, and reports whether to continue.
-func (x *rowExceptions) visit(n store.ObjectID) bool {
-	if b := x.b; b.listed.add(n) && b.matchesRow(b.within, n) {
-		matches := b.matchesRow(x.plan.base, n)
-		x.check(n, !matches, matches && x.plan.hasBans)
+func (x *rowExceptions) visit(object store.ObjectID) bool {
+	if b := x.b; b.listed.add(object) && b.matchesRow(b.within, object) {
+		matches := b.matchesRow(x.plan.base, object)
+		x.check(object, !matches, matches && x.plan.hasBans)
 	}
 	return x.canContinue()
 }
 
-// check checks row n and records it as an exception if necessary. If mayGrant is true, an allowed row is
+// check checks the row and records it as an exception if necessary. If mayGrant is true, an allowed row is
 // added to x.granted. If mayBan is true, any other row is added to x.banned.
-func (x *rowExceptions) check(n store.ObjectID, mayGrant, mayBan bool) {
+func (x *rowExceptions) check(object store.ObjectID, mayGrant, mayBan bool) {
 	if !mayGrant && !mayBan {
 		return
 	}
 	b := x.b
-	a, err := b.decide(&b.rowDecider, b.r.Program, n, 0)
+	a, err := b.decide(&b.rowDecider, b.r.Program, object, 0)
 	switch isAllowed := b.counts(a.Decision, a.Missing, false); {
 	case err != nil:
 		x.err = err
 	case isAllowed && mayGrant:
-		x.granted = append(x.granted, x.keep(b.reader.object(n).ID))
+		x.granted = append(x.granted, x.keep(b.reader.object(object).ID))
 	case !isAllowed && mayBan:
-		x.banned = append(x.banned, x.keep(b.reader.object(n).ID))
+		x.banned = append(x.banned, x.keep(b.reader.object(object).ID))
 	}
 }
 
@@ -115,23 +115,23 @@ func (x *rowExceptions) keep(id string) string {
 	return id
 }
 
-// matchesRow reports whether object n satisfies p, judging by its stored tuples. The predicate must not test
+// matchesRow reports whether the object satisfies p, judging by its stored tuples. The predicate must not test
 // predicate.IDColumn.
-func (b *filterBuilder) matchesRow(p predicate.Predicate, n store.ObjectID) bool {
+func (b *filterBuilder) matchesRow(p predicate.Predicate, object store.ObjectID) bool {
 	return p.Evaluate(func(leaf predicate.Predicate) bool {
-		return b.hasValue(n, b.columnNamed(leaf.Column), leaf.IDs) == (leaf.Op == predicate.In)
+		return b.hasValue(object, b.columnNamed(leaf.Column), leaf.IDs) == (leaf.Op == predicate.In)
 	})
 }
 
-// hasValue reports whether object n has one of the given IDs in column c, judging by its visible stored
+// hasValue reports whether the object has one of the given IDs in column c, judging by its visible stored
 // tuples. The IDs must be sorted.
-func (b *filterBuilder) hasValue(n store.ObjectID, c *filterColumn, ids []string) bool {
+func (b *filterBuilder) hasValue(object store.ObjectID, c *filterColumn, ids []string) bool {
 	w := b.reader
 	sh := &b.g.shapes[c.shape]
-	if isLocal(n) || !b.view.MayHave(n, sh.id) {
+	if isLocal(object) || !b.view.MayHave(object, sh.id) {
 		return false
 	}
-	for tuples := b.view.Forward(n, sh.id); w.step(&tuples) && w.chargeRead(); {
+	for tuples := b.view.Forward(object, sh.id); w.step(&tuples) && w.chargeRead(); {
 		version := tuples.Version()
 		if _, isVisible := w.evalTuple(sh, &version); !isVisible {
 			continue

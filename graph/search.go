@@ -48,33 +48,33 @@ type visits struct {
 	table table
 }
 
-func (q *visits) reset() {
+func (vs *visits) reset() {
 	const limit = 1 << 16
-	if len(q.table.slots) > limit {
-		*q = visits{}
+	if len(vs.table.slots) > limit {
+		*vs = visits{}
 	}
-	q.list = q.list[:0]
-	q.table.reset()
+	vs.list = vs.list[:0]
+	vs.table.reset()
 }
 
 // add appends v to the queue, unless it already has a visit with the same search and object. It finds
 // duplicates by a linear scan while the queue is shorter than maxScanned, and with a hash table after that.
-func (q *visits) add(v visit, maxScanned int) {
-	if len(q.list) < maxScanned {
-		for i := range q.list {
-			if o := &q.list[i]; o.object == v.object && o.search == v.search {
+func (vs *visits) add(v visit, maxScanned int) {
+	if len(vs.list) < maxScanned {
+		for i := range vs.list {
+			if o := &vs.list[i]; o.object == v.object && o.search == v.search {
 				return
 			}
 		}
 	} else {
-		for _, o := range q.list[q.table.n:] {
-			q.table.add(o.search, o.object)
+		for _, o := range vs.list[vs.table.n:] {
+			vs.table.add(o.search, o.object)
 		}
-		if _, isNew := q.table.add(v.search, v.object); !isNew {
+		if _, isNew := vs.table.add(v.search, v.object); !isNew {
 			return
 		}
 	}
-	q.list = append(q.list, v)
+	vs.list = append(vs.list, v)
 }
 
 // unionSearch is the state that the searches of a query share.
@@ -118,13 +118,13 @@ func (w *walk) canUseSearch() bool {
 		w.shortcut.mode != SearchNever && (w.shortcut.mode != SearchRandomly || rand.Uint32()&1 == 0)
 }
 
-// search runs the union search with index s, starting at object n. It returns false if the subjects are in
+// search runs the union search with index s, starting at the object. It returns false if the subjects are in
 // too many groups. The caller must then fall back to the walk.
-func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
+func (w *walk) search(s int32, object store.ObjectID) (out value, ok bool) {
 	depth, q := w.depth, &w.shortcut.visits
 	out = value{truth: denied}
 	q.reset()
-	q.add(visit{search: s, object: n, depth: int32(depth)}, w.g.thresholds.MaxSmallVisits)
+	q.add(visit{search: s, object: object, depth: int32(depth)}, w.g.thresholds.MaxSmallVisits)
 
 	for i := 0; i < len(q.list) && !out.isSettled(); i++ {
 		if i == 1 {
@@ -229,16 +229,16 @@ func (w *walk) targetGroups(families []int32) bool {
 	return true
 }
 
-// evalHit returns the value of the tuple set with object n and shape sh. It is called when the search has
+// evalHit returns the value of the tuple set of the object and shape sh. It is called when the search has
 // found a candidate tuple in the set. The last two arguments give that tuple's subject, and tell whether it
 // is free of caveats and expiries. If the candidate alone does not prove access, evalHit looks up every tuple
 // in the set that could match.
-func (w *walk) evalHit(n store.ObjectID, sh *shape, found store.ObjectID, plain bool) value {
+func (w *walk) evalHit(object store.ObjectID, sh *shape, found store.ObjectID, plain bool) value {
 	if plain && sh.bare && w.isTarget(sh, found) {
 		return value{truth: allowed}
 	}
 	if sh.form != userset {
-		return w.probeShape(n, sh)
+		return w.probeShape(object, sh)
 	}
 
 	out := value{truth: denied}
@@ -247,7 +247,7 @@ func (w *walk) evalHit(n store.ObjectID, sh *shape, found store.ObjectID, plain 
 		if m.program != sh.program {
 			continue
 		}
-		out = or(out, w.find(n, sh, m.object))
+		out = or(out, w.find(object, sh, m.object))
 		if out.isSettled() {
 			break
 		}
@@ -269,7 +269,7 @@ func (w *walk) isTarget(sh *shape, id store.ObjectID) bool {
 
 // enqueueTupleSet queues a visit to each object that the current tuple set leads to. The last argument is the
 // template for these visits. enqueueTupleSet reports whether the walk may continue.
-func (w *walk) enqueueTupleSet(sets *store.TupleSets, n store.ObjectID, sh *shape, next visit) bool {
+func (w *walk) enqueueTupleSet(sets *store.TupleSets, object store.ObjectID, sh *shape, next visit) bool {
 	if !w.chargeRead() {
 		return false
 	}
@@ -293,7 +293,7 @@ func (w *walk) enqueueTupleSet(sets *store.TupleSets, n store.ObjectID, sh *shap
 
 		if !w.narrowing.isIdle() {
 			if s := w.narrow(w.g.goalOfSearch(next.search)); s != nil && read >= len(s.objects) {
-				return w.enqueueAmong(n, sh, next, s.objects)
+				return w.enqueueAmong(object, sh, next, s.objects)
 			}
 		}
 
@@ -306,9 +306,9 @@ func (w *walk) enqueueTupleSet(sets *store.TupleSets, n store.ObjectID, sh *shap
 }
 
 // enqueueAmong is like enqueueTupleSet, but considers only tuples that name one of the given subjects.
-func (w *walk) enqueueAmong(n store.ObjectID, sh *shape, next visit, subjects []store.ObjectID) bool {
+func (w *walk) enqueueAmong(object store.ObjectID, sh *shape, next visit, subjects []store.ObjectID) bool {
 	for i := 0; i < len(subjects) && !w.hasEnded(); i++ {
-		if w.find(n, sh, subjects[i]).truth == allowed {
+		if w.find(object, sh, subjects[i]).truth == allowed {
 			next.object = subjects[i]
 			w.shortcut.visits.add(next, w.g.thresholds.MaxSmallVisits)
 		}

@@ -45,43 +45,43 @@ type shapeSlot struct {
 }
 
 // lookup returns the role of a shape, or the zero role if it has none.
-func (t *shapeRoles) lookup(id store.ShapeID) shapeRole {
-	if t.small == nil {
-		return t.lookupLarge(id)
+func (sr *shapeRoles) lookup(id store.ShapeID) shapeRole {
+	if sr.small == nil {
+		return sr.lookupLarge(id)
 	}
-	mask := len(t.small) - 1
+	mask := len(sr.small) - 1
 	for i := int(id) & mask; ; i = (i + 1) & mask {
-		if r := &t.small[i]; r.id == id || r.id == 0 {
+		if r := &sr.small[i]; r.id == id || r.id == 0 {
 			return *r
 		}
 	}
 }
 
 // lookupLarge implements lookup for the bit set representation.
-func (t *shapeRoles) lookupLarge(id store.ShapeID) shapeRole {
-	mask := len(t.known) - 1
+func (sr *shapeRoles) lookupLarge(id store.ShapeID) shapeRole {
+	mask := len(sr.known) - 1
 	i := int(id) & mask
-	for ; t.known[i].id != id; i = (i + 1) & mask {
-		if t.known[i].id == 0 {
+	for ; sr.known[i].id != id; i = (i + 1) & mask {
+		if sr.known[i].id == 0 {
 			return shapeRole{}
 		}
 	}
-	shape := t.known[i].shape
-	for j := range t.arrows {
-		if t.arrows[j].shape == shape {
-			return t.arrows[j]
+	shape := sr.known[i].shape
+	for j := range sr.arrows {
+		if sr.arrows[j].shape == shape {
+			return sr.arrows[j]
 		}
 	}
-	if bit := shape - t.first; bit >= 0 && int(bit>>6) < len(t.names) && hasBit(t.names, bit) {
+	if bit := shape - sr.first; bit >= 0 && int(bit>>6) < len(sr.names) && hasBit(sr.names, bit) {
 		return shapeRole{id: id, shape: shape, next: -1, names: true}
 	}
 	return shapeRole{}
 }
 
-// size returns the approximate size of t in bytes.
-func (t *shapeRoles) size() int {
+// size returns the approximate size of sr in bytes.
+func (sr *shapeRoles) size() int {
 	const roleSize, wordSize = 16, 8
-	return roleSize*(len(t.small)+len(t.arrows)) + wordSize*len(t.names)
+	return roleSize*(len(sr.small)+len(sr.arrows)) + wordSize*len(sr.names)
 }
 
 // newRoles builds a lookup table for the given roles. It sorts the slice by shape.
@@ -101,15 +101,15 @@ func (g *Graph) newRoles(list []shapeRole) shapeRoles {
 		return g.largeRoles(list, arrows)
 	}
 
-	t := shapeRoles{small: make([]shapeRole, size)}
+	sr := shapeRoles{small: make([]shapeRole, size)}
 	for _, r := range list {
 		i := int(r.id) & (size - 1)
-		for t.small[i].id != 0 {
+		for sr.small[i].id != 0 {
 			i = (i + 1) & (size - 1)
 		}
-		t.small[i] = r
+		sr.small[i] = r
 	}
-	return t
+	return sr
 }
 
 // largeRoles builds the bit set representation for a list of roles, which must be sorted by shape. The second
@@ -119,14 +119,14 @@ func (g *Graph) largeRoles(list, arrows []shapeRole) shapeRoles {
 		g.shapeAt = g.indexShapes()
 	}
 	first := list[0].shape
-	t := shapeRoles{known: g.shapeAt, first: first, arrows: arrows}
-	t.names = make([]uint64, (list[len(list)-1].shape-first)/64+1)
+	sr := shapeRoles{known: g.shapeAt, first: first, arrows: arrows}
+	sr.names = make([]uint64, (list[len(list)-1].shape-first)/64+1)
 	for _, r := range list {
 		if r.names {
-			setBit(t.names, r.shape-first)
+			setBit(sr.names, r.shape-first)
 		}
 	}
-	return t
+	return sr
 }
 
 // indexShapes builds the hash table Graph.shapeAt. It uses open addressing, and its length is a power of two.

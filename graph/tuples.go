@@ -2,24 +2,24 @@ package graph
 
 import "github.com/pemba-authz/pemba/store"
 
-// find looks up the tuple with object n, shape sh and the given subject, and returns its value. The
+// find looks up the tuple with the given object, shape sh and the given subject, and returns its value. The
 // value is denied if the tuple does not exist, has expired or is not allowed by the schema.
-func (w *walk) find(n store.ObjectID, sh *shape, subject store.ObjectID) value {
+func (w *walk) find(object store.ObjectID, sh *shape, subject store.ObjectID) value {
 	if !w.chargeRead() {
 		return value{truth: aborted}
 	}
 
 	if w.contextual != nil {
-		if f := w.contextual.find(n, sh.id, subject); f != nil {
+		if f := w.contextual.find(object, sh.id, subject); f != nil {
 			v, _ := w.evalContextual(sh, f)
 			return v
 		}
 	}
 
-	if subject == 0 || isLocal(n) || isLocal(subject) {
+	if subject == 0 || isLocal(object) || isLocal(subject) {
 		return value{truth: denied}
 	}
-	f, ok, passed := w.view.FindCounted(n, sh.id, subject)
+	f, ok, passed := w.view.FindCounted(object, sh.id, subject)
 	if passed > 0 && !w.skip(passed) {
 		return value{truth: aborted}
 	}
@@ -49,9 +49,9 @@ func (w *walk) shapesOf(s *ResolvedSubject) store.ShapeMask {
 	return mask
 }
 
-// isAbsent reports whether object n certainly has no tuple of shape sh. It costs no read.
-func (w *walk) isAbsent(n store.ObjectID, sh *shape) bool {
-	return w.contextual == nil && (isLocal(n) || !w.view.MayHave(n, sh.id))
+// isAbsent reports whether the object certainly has no tuple of shape sh. It costs no read.
+func (w *walk) isAbsent(object store.ObjectID, sh *shape) bool {
+	return w.contextual == nil && (isLocal(object) || !w.view.MayHave(object, sh.id))
 }
 
 // tupleSetIter iterates over a tuple set: the tuples of one object that have one shape. It yields contextual
@@ -71,25 +71,25 @@ type tupleSetIter struct {
 	stored     store.Iter
 }
 
-func (w *walk) tupleSet(n store.ObjectID, sh *shape) tupleSetIter {
-	r := tupleSetIter{shape: sh, object: n}
+func (w *walk) tupleSet(object store.ObjectID, sh *shape) tupleSetIter {
+	it := tupleSetIter{shape: sh, object: object}
 	if w.contextual != nil {
-		r.contextual = w.contextual.tupleSet(n, sh.id)
+		it.contextual = w.contextual.tupleSet(object, sh.id)
 	}
-	if !isLocal(n) {
-		r.stored = w.view.Forward(n, sh.id)
+	if !isLocal(object) {
+		it.stored = w.view.Forward(object, sh.id)
 	}
 	if !w.chargeRead() {
 		// The walk has stopped. Insert a dummy tuple, so that the iterator yields one aborted value.
-		r.contextual, r.stored = []contextualTuple{{}}, store.Iter{}
+		it.contextual, it.stored = []contextualTuple{{}}, store.Iter{}
 	}
-	return r
+	return it
 }
 
 // next moves to the next visible tuple and reports whether there is one.
-func (w *walk) next(r *tupleSetIter) bool {
-	for w.nextOrInvisible(r) {
-		if r.isVisible {
+func (w *walk) next(it *tupleSetIter) bool {
+	for w.nextOrInvisible(it) {
+		if it.isVisible {
 			return true
 		}
 	}
@@ -98,29 +98,29 @@ func (w *walk) next(r *tupleSetIter) bool {
 
 // nextOrInvisible is like next, but also stops at tuples that have expired or that the schema does not allow.
 // Their value is denied.
-func (w *walk) nextOrInvisible(r *tupleSetIter) bool {
+func (w *walk) nextOrInvisible(it *tupleSetIter) bool {
 	for {
 		switch {
-		case len(r.contextual) > 0:
-			f := &r.contextual[0]
-			r.contextual = r.contextual[1:]
-			r.subject = f.subject
-			r.value, r.isVisible = w.evalContextual(r.shape, f)
-		case w.step(&r.stored):
-			f := r.stored.Version()
-			if w.contextual != nil && w.contextual.find(r.object, r.shape.id, f.Subject) != nil {
+		case len(it.contextual) > 0:
+			f := &it.contextual[0]
+			it.contextual = it.contextual[1:]
+			it.subject = f.subject
+			it.value, it.isVisible = w.evalContextual(it.shape, f)
+		case w.step(&it.stored):
+			f := it.stored.Version()
+			if w.contextual != nil && w.contextual.find(it.object, it.shape.id, f.Subject) != nil {
 				continue
 			}
-			r.subject = f.Subject
-			r.value, r.isVisible = w.evalTuple(r.shape, &f)
+			it.subject = f.Subject
+			it.value, it.isVisible = w.evalTuple(it.shape, &f)
 		case !w.hasEnded():
 			return false
 		}
 
 		if w.hasEnded() || !w.chargeRead() {
-			r.value = value{truth: aborted}
-			r.isVisible = true
-			r.contextual, r.stored = nil, store.Iter{}
+			it.value = value{truth: aborted}
+			it.isVisible = true
+			it.contextual, it.stored = nil, store.Iter{}
 		}
 		return true
 	}
@@ -129,14 +129,14 @@ func (w *walk) nextOrInvisible(r *tupleSetIter) bool {
 // evalTuple returns the value of a stored tuple, and whether the tuple is visible. The value is the result of
 // the tuple's caveat, or "allowed" if it has none. A tuple is invisible if it has expired, or if the schema
 // does not allow its caveat or expiry. The value is then "denied".
-func (w *walk) evalTuple(sh *shape, f *store.TupleVersion) (v value, visible bool) {
+func (w *walk) evalTuple(sh *shape, version *store.TupleVersion) (v value, visible bool) {
 	switch {
-	case f.Caveat != 0:
-		return w.evalTupleCaveat(sh, f)
-	case f.Expires == 0:
+	case version.Caveat != 0:
+		return w.evalTupleCaveat(sh, version)
+	case version.Expires == 0:
 		visible = sh.bare
 	default:
-		visible = sh.expiring && w.isUnexpired(f.Expires)
+		visible = sh.expiring && w.isUnexpired(version.Expires)
 	}
 	if visible {
 		v.truth = allowed
@@ -146,24 +146,24 @@ func (w *walk) evalTuple(sh *shape, f *store.TupleVersion) (v value, visible boo
 
 // evalTupleCaveat returns the value of a stored tuple that has a caveat, and whether the tuple is
 // visible. Tuples with the same caveat and the same stored context share one evaluation.
-func (w *walk) evalTupleCaveat(sh *shape, f *store.TupleVersion) (value, bool) {
-	name, context := w.view.Caveat(f.Caveat)
+func (w *walk) evalTupleCaveat(sh *shape, version *store.TupleVersion) (value, bool) {
+	name, context := w.view.Caveat(version.Caveat)
 	for i := range sh.caveats {
 		t := &sh.caveats[i]
-		if t.sym != name || t.expiring != (f.Expires != 0) {
+		if t.sym != name || t.expiring != (version.Expires != 0) {
 			continue
 		}
-		if t.expiring && !w.isUnexpired(f.Expires) {
+		if t.expiring && !w.isUnexpired(version.Expires) {
 			return value{}, false
 		}
 
-		v, done := w.caveats.values[f.Caveat]
+		v, done := w.caveats.values[version.Caveat]
 		if !done {
 			if w.caveats.values == nil {
 				w.caveats.values = map[store.CaveatRef]value{}
 			}
-			v = w.evalCaveat(t, context, sh, f.Object, f.Subject)
-			w.caveats.values[f.Caveat] = v
+			v = w.evalCaveat(t, context, sh, version.Object, version.Subject)
+			w.caveats.values[version.Caveat] = v
 		}
 
 		if v == unfitContext {
@@ -175,14 +175,14 @@ func (w *walk) evalTupleCaveat(sh *shape, f *store.TupleVersion) (value, bool) {
 }
 
 // evalContextual returns the value of a contextual tuple or an override, and whether it is visible.
-func (w *walk) evalContextual(sh *shape, f *contextualTuple) (value, bool) {
-	if f.isHidden || (f.expires != 0 && !w.isUnexpired(f.expires)) {
+func (w *walk) evalContextual(sh *shape, t *contextualTuple) (value, bool) {
+	if t.isHidden || (t.expires != 0 && !w.isUnexpired(t.expires)) {
 		return value{}, false
 	}
-	if f.trait == nil {
+	if t.trait == nil {
 		return value{truth: allowed}, true
 	}
-	return w.evalCaveat(f.trait, f.context, sh, f.object, f.subject), true
+	return w.evalCaveat(t.trait, t.context, sh, t.object, t.subject), true
 }
 
 // isUnexpired reports whether an expiry lies after the time of the query. It also narrows w.since or w.until,

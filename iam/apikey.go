@@ -261,7 +261,7 @@ func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret s
 	case k.ExpiresAt != 0 && k.ExpiresAt <= v.Time:
 		return nil, newError(apierr.APIKeyExpired, "the API key has expired", "extend its expiry or use another one")
 	}
-	c := &Principal{
+	p := &Principal{
 		Subject:    Subject{ServiceAccount, k.AccountID},
 		KeyID:      id,
 		ExpiresAt:  k.ExpiresAt / 1e9,
@@ -270,10 +270,10 @@ func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret s
 		scopes:     k.Scopes,
 		dependsOn:  []authz.Requirement{{Kind: authz.RecordUnchanged, Record: apiKeyKey(id)}},
 	}
-	if err := c.requireUsable(v, c.Subject); err != nil {
+	if err := p.requireUsable(v, p.Subject); err != nil {
 		return nil, err
 	}
-	return c, s.completeCaller(v, key, c)
+	return p, s.completeCaller(v, key, p)
 }
 
 // AuthenticateAPIKey verifies an API key and returns the caller that it belongs to.
@@ -286,8 +286,8 @@ func (s *Service) AuthenticateAPIKey(ctx context.Context, secret string, consist
 }
 
 // inScope reports whether the caller's credential can be used for a permission.
-func (c *Principal) inScope(known *catalog.Catalog, permission string) bool {
-	return !c.scoped || known.InScope(c.scopes, permission)
+func (p *Principal) inScope(known *catalog.Catalog, permission string) bool {
+	return !p.scoped || known.InScope(p.scopes, permission)
 }
 
 // MissingScope explains a denial that occurred because none of an API key's scopes includes the requested
@@ -300,9 +300,9 @@ type MissingScope struct {
 
 // missingScope describes the scope that the caller's API key lacks for a permission. It
 // returns nil if the caller's credential can be used for the permission.
-func (s *Service) missingScope(v *authz.ReservedView, c *Principal, permission string) (*MissingScope, error) {
+func (s *Service) missingScope(v *authz.ReservedView, p *Principal, permission string) (*MissingScope, error) {
 	known, err := s.catalogAt(v)
-	if err != nil || c.inScope(known, permission) {
+	if err != nil || p.inScope(known, permission) {
 		return nil, err
 	}
 	return &MissingScope{known.ScopesWith(permission)}, nil

@@ -98,17 +98,17 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Autho
 	return out, err
 }
 
-// loggedQuery describes a check for the decision log. c is the authenticated caller. If the request failed
-// before authentication, c is nil and the subject from the request is logged instead. Oversized paths, kinds
+// loggedQuery describes a check for the decision log. p is the authenticated caller. If the request failed
+// before authentication, p is nil and the subject from the request is logged instead. Oversized paths, kinds
 // and IDs are truncated.
-func loggedQuery(c *Principal, given Subject, a Action) authz.ReservedQuery {
+func loggedQuery(p *Principal, given Subject, a Action) authz.ReservedQuery {
 	switch {
-	case c == nil:
+	case p == nil:
 		// Keep the subject from the request.
-	case c.IsAnonymous():
+	case p.IsAnonymous():
 		given = Subject{System, AllUsers}
 	default:
-		given = c.Subject
+		given = p.Subject
 	}
 	q := authz.ReservedQuery{Permission: a.Permission, Subject: tuple.Subject{Type: string(given.Type), ID: given.ID}}
 	for _, r := range a.Path[:min(len(a.Path), maxPath)] {
@@ -130,9 +130,9 @@ func orNotInitialized(err error) error {
 // callerOfRequest authenticates the principal that an authorization request is about. The principal is
 // identified by at most one of: an IAM token, an API key, a signature or a subject. If none is given, the
 // principal is anonymous.
-func (s *Service) callerOfRequest(v *authz.ReservedView, token, apiKey string, g *Signature, who Subject) (*Principal, error) {
+func (s *Service) callerOfRequest(v *authz.ReservedView, token, apiKey string, sig *Signature, who Subject) (*Principal, error) {
 	identities := 0
-	for _, isSet := range [...]bool{token != "", apiKey != "", g != nil, who != Subject{}} {
+	for _, isSet := range [...]bool{token != "", apiKey != "", sig != nil, who != Subject{}} {
 		if isSet {
 			identities++
 		}
@@ -144,8 +144,8 @@ func (s *Service) callerOfRequest(v *authz.ReservedView, token, apiKey string, g
 		return s.caller(v, token)
 	case apiKey != "":
 		return s.apiKeyCaller(v, apiKey)
-	case g != nil:
-		return s.signer(v, g)
+	case sig != nil:
+		return s.signer(v, sig)
 	}
 	return s.callerOfSubject(v, who)
 }
@@ -305,7 +305,7 @@ func isKind(kind string) bool {
 // explain returns a binding that allows the request, and the request's path extended up to the organization.
 // grantedAt is the path index returned by decide. For a denied request (-1), the binding is nil.
 func (s *Service) explain(
-	ctx context.Context, v *authz.ReservedView, c *Principal, name string, path []Resource, grantedAt int,
+	ctx context.Context, v *authz.ReservedView, p *Principal, name string, path []Resource, grantedAt int,
 ) (*BindingAt, []Resource, error) {
 	fullPath := path
 	for i, r := range path {
@@ -322,7 +322,7 @@ func (s *Service) explain(
 	if grantedAt < 0 {
 		return nil, fullPath, nil
 	}
-	b, err := s.grantingBinding(ctx, v, c, name, path[grantedAt])
+	b, err := s.grantingBinding(ctx, v, p, name, path[grantedAt])
 	if err == nil && b == nil {
 		err = internalError("explain what is allowed", fmt.Errorf("%s on %s is denied", name, path[grantedAt]))
 	}

@@ -64,25 +64,25 @@ type recordValue struct {
 }
 
 // set returns the set of slots that a key hashes to.
-func (k *callerCache) set(key callerKey) *callerSet {
+func (c *callerCache) set(key callerKey) *callerSet {
 	var h uint64
 	switch {
 	case key.claims != nil:
-		h = maphash.Comparable(k.seed, key.claims)
+		h = maphash.Comparable(c.seed, key.claims)
 	case key.signer != "":
-		h = maphash.String(k.seed, key.signer)
+		h = maphash.String(c.seed, key.signer)
 	case key.subject == Subject{}:
 		// The hash of an API key is already uniformly distributed.
 		h = binary.LittleEndian.Uint64(key.apiKey[:])
 	default:
-		h = maphash.String(k.seed, key.subject.ID)
+		h = maphash.String(c.seed, key.subject.ID)
 	}
-	return &k.sets[h%callerSets]
+	return &c.sets[h%callerSets]
 }
 
 // find returns the cached caller for key. It returns nil if the entry is missing or is not valid at v.
-func (k *callerCache) find(v *authz.ReservedView, key callerKey) *Principal {
-	set := k.set(key)
+func (c *callerCache) find(v *authz.ReservedView, key callerKey) *Principal {
+	set := c.set(key)
 	for i := range set {
 		if known := set[i].Load(); known != nil && known.key == key {
 			if known.isValidAt(v) {
@@ -95,34 +95,34 @@ func (k *callerCache) find(v *authz.ReservedView, key callerKey) *Principal {
 }
 
 // isValidAt reports whether the caller has not expired and its records are unchanged at v.
-func (k *cachedCaller) isValidAt(v *authz.ReservedView) bool {
-	c := k.caller
+func (cached *cachedCaller) isValidAt(v *authz.ReservedView) bool {
+	c := cached.caller
 	if c.validUntil != 0 && c.validUntil <= v.Time {
 		return false
 	}
 	stateID := v.StateID()
-	if stateID != 0 && stateID == k.checkedAt.Load() {
+	if stateID != 0 && stateID == cached.checkedAt.Load() {
 		return true
 	}
 	for i := range c.dependsOn {
 		value, found := v.Record(c.dependsOn[i].Record)
-		seen := &k.records[i]
+		seen := &cached.records[i]
 		if found != seen.found || len(value) != len(seen.value) || unsafe.SliceData(value) != unsafe.SliceData(seen.value) {
 			return false
 		}
 	}
-	k.checkedAt.Store(stateID)
+	cached.checkedAt.Store(stateID)
 	return true
 }
 
 // put caches a caller that was authenticated at v.
-func (k *callerCache) put(v *authz.ReservedView, key callerKey, c *Principal) {
-	known := &cachedCaller{key: key, caller: c, records: make([]recordValue, len(c.dependsOn))}
-	for i := range c.dependsOn {
-		known.records[i].value, known.records[i].found = v.Record(c.dependsOn[i].Record)
+func (c *callerCache) put(v *authz.ReservedView, key callerKey, p *Principal) {
+	known := &cachedCaller{key: key, caller: p, records: make([]recordValue, len(p.dependsOn))}
+	for i := range p.dependsOn {
+		known.records[i].value, known.records[i].found = v.Record(p.dependsOn[i].Record)
 	}
-	set := k.set(key)
-	slot := int(k.next.Add(1) % callerWays)
+	set := c.set(key)
+	slot := int(c.next.Add(1) % callerWays)
 	for i := range set {
 		if old := set[i].Load(); old == nil || old.key == key {
 			slot = i

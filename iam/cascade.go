@@ -30,41 +30,41 @@ type cascade struct {
 func newCascade(c *change) *cascade { return &cascade{c, map[tuple.Key]bool{}} }
 
 // isFull reports whether the command has reached one of its size limits.
-func (w *cascade) isFull() bool {
-	return len(w.c.write.Updates) >= cascadeTuples || len(w.c.write.Records) >= cascadeRecords || len(w.c.write.Counts) >= cascadeCounts
+func (cs *cascade) isFull() bool {
+	return len(cs.c.write.Updates) >= cascadeTuples || len(cs.c.write.Records) >= cascadeRecords || len(cs.c.write.Counts) >= cascadeCounts
 }
 
 // removeTuples removes the tuples that match f, but skips those whose relation equals keep. It returns false
 // if the command fills up before it is done. Expired bindings are removed too, because setting the cluster's
 // time back would revive them.
-func (w *cascade) removeTuples(f tuple.Filter, keep string) bool {
-	for t := range withExpired(w.c.view).Tuples(f) {
-		if t.Relation == keep || w.removed[t.Key()] {
+func (cs *cascade) removeTuples(f tuple.Filter, keep string) bool {
+	for t := range withExpired(cs.c.view).Tuples(f) {
+		if t.Relation == keep || cs.removed[t.Key()] {
 			continue
 		}
-		if w.isFull() {
+		if cs.isFull() {
 			return false
 		}
 		for _, stored := range storedWith(t) {
-			w.removed[stored.Key()] = true
+			cs.removed[stored.Key()] = true
 		}
-		w.c.remove(t)
+		cs.c.remove(t)
 	}
 	return true
 }
 
 // removeSubject removes the bindings and group memberships of a subject.
-func (w *cascade) removeSubject(who Subject) bool {
+func (cs *cascade) removeSubject(who Subject) bool {
 	f := grantedTo(who)
-	if !w.removeTuples(f, "") {
+	if !cs.removeTuples(f, "") {
 		return false
 	}
 	if who.Type == GroupSubject {
-		return w.removeTuples(tuple.Filter{Type: groupType, ID: who.ID}, "")
+		return cs.removeTuples(tuple.Filter{Type: groupType, ID: who.ID}, "")
 	}
 	f.Type = groupType
 	markers := markersOf(who.ID)
-	return w.removeTuples(f, "") && w.removeTuples(tuple.Filter{Type: markers.Type, ID: markers.ID}, "")
+	return cs.removeTuples(f, "") && cs.removeTuples(tuple.Filter{Type: markers.Type, ID: markers.ID}, "")
 }
 
 // grantedTo returns a filter for all resource tuples with the given subject. Most of these tuples are access
@@ -76,27 +76,27 @@ func grantedTo(who Subject) tuple.Filter {
 
 // removeResource removes all tuples of a resource. The parent tuple goes last, so that a
 // later command can still find a partly removed resource through its parent.
-func (w *cascade) removeResource(r Resource) bool {
+func (cs *cascade) removeResource(r Resource) bool {
 	if r.Kind == FederatedCredentialKind {
-		return w.removeFederatedCredential(r.ID)
+		return cs.removeFederatedCredential(r.ID)
 	}
 	f := tuple.Filter{Type: resourceType, ID: r.String()}
-	return w.removeTuples(f, parentRelation) && w.removeTuples(f, "")
+	return cs.removeTuples(f, parentRelation) && cs.removeTuples(f, "")
 }
 
 // removeCredentials removes a service account's child resources: its keys, and any credentials registered by
 // other services. Credentials have no children, so there is no need to recurse.
-func (w *cascade) removeCredentials(account Resource) bool {
-	for t := range w.c.view.Tuples(childrenOf(account)) {
-		if w.removed[t.Key()] {
+func (cs *cascade) removeCredentials(account Resource) bool {
+	for t := range cs.c.view.Tuples(childrenOf(account)) {
+		if cs.removed[t.Key()] {
 			continue
 		}
-		if w.isFull() {
+		if cs.isFull() {
 			return false
 		}
 		r := resourceOf(t.Object.ID)
-		w.c.dropCredential(r)
-		if !w.removeResource(r) {
+		cs.c.dropCredential(r)
+		if !cs.removeResource(r) {
 			return false
 		}
 	}
@@ -105,17 +105,17 @@ func (w *cascade) removeCredentials(account Resource) bool {
 
 // removeAll removes all references to a resource and to a subject. Either argument may be zero. For a group,
 // it removes the bindings before the members.
-func (w *cascade) removeAll(r Resource, who Subject) bool {
-	if who != (Subject{}) && !w.removeSubject(who) {
+func (cs *cascade) removeAll(r Resource, who Subject) bool {
+	if who != (Subject{}) && !cs.removeSubject(who) {
 		return false
 	}
-	if r.Kind == ServiceAccountKind && !w.removeCredentials(r) {
+	if r.Kind == ServiceAccountKind && !cs.removeCredentials(r) {
 		return false
 	}
-	if r.Kind == WorkloadFederationKind && !w.removeCredentialsOf(r.ID) {
+	if r.Kind == WorkloadFederationKind && !cs.removeCredentialsOf(r.ID) {
 		return false
 	}
-	return r == (Resource{}) || w.removeResource(r)
+	return r == (Resource{}) || cs.removeResource(r)
 }
 
 // removeReferences removes all references to a resource and a subject that the change is deleting. Either

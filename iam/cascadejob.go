@@ -6,33 +6,33 @@ import (
 
 // runJob performs as much of a job as fits in one command, and reports whether the job is complete. Even
 // after an error, the writes collected so far are valid and may be committed.
-func (w *cascade) runJob(d *deletion) (gone bool, err error) {
+func (cs *cascade) runJob(d *deletion) (gone bool, err error) {
 	switch d.Resource.Kind {
 	case FederationKind:
-		return w.deleteFederation(d)
+		return cs.deleteFederation(d)
 	case groupMappingJob:
-		return w.removeMappedMembers(d)
+		return cs.removeMappedMembers(d)
 	case FolderKind, CloudKind:
 		// Handled after the switch.
 	case OrganizationKind:
 		// If the job names a user, remove that user from the organization instead of deleting the
 		// organization.
 		if d.Subject != (Subject{}) {
-			return w.removeSubjectFrom(d.Resource, d.Subject)
+			return cs.removeSubjectFrom(d.Resource, d.Subject)
 		}
 	default:
-		return w.removeAll(d.Resource, d.Subject), nil
+		return cs.removeAll(d.Resource, d.Subject), nil
 	}
-	owned, err := w.c.withClouds(d.Resource)
+	owned, err := cs.c.withClouds(d.Resource)
 	if err != nil {
 		return false, err
 	}
 	for _, r := range owned {
-		if !w.removeOwnerBindings(r) {
+		if !cs.removeOwnerBindings(r) {
 			return false, nil
 		}
 	}
-	return w.deleteSubtree(d.Resource, 0)
+	return cs.deleteSubtree(d.Resource, 0)
 }
 
 // withClouds returns r and the clouds that it contains.
@@ -50,38 +50,38 @@ func (c *change) withClouds(r Resource) ([]Resource, error) {
 //
 // The bindings must go before the resource's contents. The contents may include the account of the last
 // owner, which cannot be deleted while it is still an owner.
-func (w *cascade) removeOwnerBindings(r Resource) (gone bool) {
+func (cs *cascade) removeOwnerBindings(r Resource) (gone bool) {
 	keep := parentRelation
 	if r.Kind == OrganizationKind {
 		// The user tuples are still needed to find the users that must be deleted.
 		keep = userRelation
 	}
-	all := w.removeTuples(tuple.Filter{Type: resourceType, ID: r.String()}, keep)
-	return all && len(w.removed) == 0
+	all := cs.removeTuples(tuple.Filter{Type: resourceType, ID: r.String()}, keep)
+	return all && len(cs.removed) == 0
 }
 
 // deleteSubtree deletes a resource and everything below it, leaves first. depth is its distance from the job's resource.
-func (w *cascade) deleteSubtree(r Resource, depth int) (gone bool, err error) {
+func (cs *cascade) deleteSubtree(r Resource, depth int) (gone bool, err error) {
 	if err := checkDepth(r, depth); err != nil {
 		return false, err
 	}
-	for t := range w.c.view.Tuples(childrenOf(r)) {
-		if w.isFull() {
+	for t := range cs.c.view.Tuples(childrenOf(r)) {
+		if cs.isFull() {
 			return false, nil
 		}
-		if gone, err := w.deleteSubtree(resourceOf(t.Object.ID), depth+1); err != nil || !gone {
+		if gone, err := cs.deleteSubtree(resourceOf(t.Object.ID), depth+1); err != nil || !gone {
 			return false, err
 		}
 	}
-	if w.isFull() {
+	if cs.isFull() {
 		return false, nil
 	}
-	return w.deleteLeaf(r)
+	return cs.deleteLeaf(r)
 }
 
 // deleteLeaf deletes a resource without children.
-func (w *cascade) deleteLeaf(r Resource) (gone bool, err error) {
-	c := w.c
+func (cs *cascade) deleteLeaf(r Resource) (gone bool, err error) {
+	c := cs.c
 	switch r.Kind {
 	case CloudKind:
 		var cloud Cloud
@@ -101,29 +101,29 @@ func (w *cascade) deleteLeaf(r Resource) (gone bool, err error) {
 			c.releaseName(Resource{CloudKind, f.CloudID}, FolderKind, f.Name)
 		}
 	case OrganizationKind:
-		return w.deleteOrganization(r)
+		return cs.deleteOrganization(r)
 	case GroupKind:
-		return w.deleteGroup(r)
+		return cs.deleteGroup(r)
 	case FederationKind:
-		return w.deleteFederation(&deletion{Resource: r, Subject: (&Federation{ID: r.ID}).users()})
+		return cs.deleteFederation(&deletion{Resource: r, Subject: (&Federation{ID: r.ID}).users()})
 	case ServiceAccountKind:
-		return w.deleteAccount(r)
+		return cs.deleteAccount(r)
 	case KeyKind, APIKeyKind, AccessKeyKind:
 		c.dropCredential(r)
 	case WorkloadFederationKind:
-		return w.deleteWorkloadFederation(r)
+		return cs.deleteWorkloadFederation(r)
 	case FederatedCredentialKind:
 		// removeResource also deletes the record of a federated credential.
 	default:
 		c.recheckLater(r, Subject{})
 	}
-	return w.removeResource(r), nil
+	return cs.removeResource(r), nil
 }
 
 // deleteAccount deletes a service account. If the account is an owner, it is deleted in a separate command.
 // Otherwise the check for a remaining owner could count an account that the same command deletes.
-func (w *cascade) deleteAccount(r Resource) (gone bool, err error) {
-	c := w.c
+func (cs *cascade) deleteAccount(r Resource) (gone bool, err error) {
+	c := cs.c
 	who := Subject{ServiceAccount, r.ID}
 	if c.hasOwnerRole(who) {
 		if len(c.write.Updates) > 0 {
@@ -140,7 +140,7 @@ func (w *cascade) deleteAccount(r Resource) (gone bool, err error) {
 		c.dropAccount(&a)
 		c.recheckLater(r, who)
 	}
-	return w.removeAll(r, who), nil
+	return cs.removeAll(r, who), nil
 }
 
 // hasOwnerRole reports whether a subject has an owner role through a direct binding.

@@ -40,17 +40,17 @@ func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string,
 
 // deleteOrganization deletes an organization whose clouds, groups and federations are already
 // gone. It removes the users, then the custom roles, and finally the organization's records.
-func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
-	c := w.c
+func (cs *cascade) deleteOrganization(r Resource) (gone bool, err error) {
+	c := cs.c
 	for t := range c.view.Tuples(tuple.Filter{Type: resourceType, ID: r.String(), Relation: userRelation}) {
 		// Skip users that this command has already deleted with their federation.
-		if w.removed[t.Key()] {
+		if cs.removed[t.Key()] {
 			continue
 		}
-		if w.isFull() {
+		if cs.isFull() {
 			return false, nil
 		}
-		if err := w.deleteMember(t); err != nil {
+		if err := cs.deleteMember(t); err != nil {
 			return false, err
 		}
 	}
@@ -59,7 +59,7 @@ func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 		return false, nil
 	}
 
-	if gone, err := w.deleteRoles(r); err != nil || !gone {
+	if gone, err := cs.deleteRoles(r); err != nil || !gone {
 		return false, err
 	}
 
@@ -79,13 +79,13 @@ func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
 		c.drop(key)
 	}
 	c.dropLimits(r)
-	return w.removeResource(r), nil
+	return cs.removeResource(r), nil
 }
 
 // deleteMember removes a user from an organization that is being deleted, given the user's membership tuple.
 // If the user belongs to no other organization, it deletes the user too.
-func (w *cascade) deleteMember(t tuple.Tuple) error {
-	c := w.c
+func (cs *cascade) deleteMember(t tuple.Tuple) error {
+	c := cs.c
 	organization := resourceOf(t.Object.ID)
 	var u User
 	found, err := c.load(userKey(t.Subject.ID), &u)
@@ -95,11 +95,11 @@ func (w *cascade) deleteMember(t tuple.Tuple) error {
 	u.leave(organization.ID)
 	if found && len(u.Organizations) > 0 {
 		c.put(userKey(u.ID), &u)
-	} else if err := w.deleteUser(t.Subject.ID); err != nil {
+	} else if err := cs.deleteUser(t.Subject.ID); err != nil {
 		return err
 	}
-	if !w.removed[t.Key()] {
-		w.removed[t.Key()] = true
+	if !cs.removed[t.Key()] {
+		cs.removed[t.Key()] = true
 		c.remove(t)
 	}
 	return nil
@@ -107,8 +107,8 @@ func (w *cascade) deleteMember(t tuple.Tuple) error {
 
 // deleteRoles deletes as many of an organization's custom roles as fit in one command. It returns true once
 // all the deletions have been committed by earlier commands.
-func (w *cascade) deleteRoles(organization Resource) (gone bool, err error) {
-	c := w.c
+func (cs *cascade) deleteRoles(organization Resource) (gone bool, err error) {
+	c := cs.c
 	ids, err := customRoleIDs(c.ctx, c.view, organization.ID)
 	if err != nil {
 		return false, err
@@ -117,7 +117,7 @@ func (w *cascade) deleteRoles(organization Resource) (gone bool, err error) {
 		before := len(c.write.Updates)
 		// The role may still have bindings that were added concurrently with the deletion of their resource.
 		// Commit their removal first, and delete the role in a later command.
-		if w.isFull() || !w.removeTuples(bindingsOfRole(id), "") || len(c.write.Updates) > before {
+		if cs.isFull() || !cs.removeTuples(bindingsOfRole(id), "") || len(c.write.Updates) > before {
 			break
 		}
 		var r Role

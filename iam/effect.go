@@ -52,19 +52,19 @@ type effectSummary struct {
 	removedBytes int
 }
 
-func (j *effectSummary) note(e effect, size int, witness authz.Requirement) {
-	if j.effect == unchanged {
-		j.witness = witness
+func (s *effectSummary) note(e effect, size int, witness authz.Requirement) {
+	if s.effect == unchanged {
+		s.witness = witness
 	}
 	if e == disables {
-		j.removedBytes += size
+		s.removedBytes += size
 	}
-	j.effect = max(j.effect, e)
+	s.effect = max(s.effect, e)
 }
 
 // padding returns the number of bytes by which a removal command of the given size exceeds its budget. The
 // budget is twice the size of the removed data, plus maxRemovalExtra.
-func (j *effectSummary) padding(size int) int { return max(size-2*j.removedBytes-maxRemovalExtra, 0) }
+func (s *effectSummary) padding(size int) int { return max(size-2*s.removedBytes-maxRemovalExtra, 0) }
 
 // size estimates the size of the change's command in bytes.
 func (c *change) size() int {
@@ -82,9 +82,9 @@ func (c *change) size() int {
 }
 
 // summarizeEffects determines the effect of the change by comparing its writes with the data in its view.
-func (c *change) summarizeEffects() (j effectSummary, err error) {
+func (c *change) summarizeEffects() (s effectSummary, err error) {
 	for _, u := range c.write.Updates {
-		c.summarizeUpdate(&j, u)
+		c.summarizeUpdate(&s, u)
 	}
 	for _, u := range c.write.Records {
 		old, isStored := c.view.Record(u.Key)
@@ -95,15 +95,15 @@ func (c *change) summarizeEffects() (j effectSummary, err error) {
 			e = c.effectOfDropping(u.Key)
 		default:
 			if e, err = c.effectOfPutting(u.Key, old, u.Value); err != nil {
-				return j, err
+				return s, err
 			}
 		}
-		j.note(e, len(u.Key)+len(old), authz.Requirement{Kind: authz.RecordUnchanged, Record: u.Key})
+		s.note(e, len(u.Key)+len(old), authz.Requirement{Kind: authz.RecordUnchanged, Record: u.Key})
 	}
-	return j, nil
+	return s, nil
 }
 
-func (c *change) summarizeUpdate(j *effectSummary, u authz.Update) {
+func (c *change) summarizeUpdate(s *effectSummary, u authz.Update) {
 	t := u.Tuple
 	isDeletion := u.Op == authz.Delete
 	if !isDeletion && (t.Object.Type == expiryType || t.Object.Type == operationType) {
@@ -118,14 +118,14 @@ func (c *change) summarizeUpdate(j *effectSummary, u authz.Update) {
 			witness.Kind = authz.RelationUnmodified
 		}
 		if isDeletion {
-			j.note(disables, t.Size()+itemOverhead, witness)
+			s.note(disables, t.Size()+itemOverhead, witness)
 		} else {
-			j.note(compareExpiries(new(stored.ExpireTime.UnixNano()), t.ExpireTime.UnixNano()), 0, witness)
+			s.note(compareExpiries(new(stored.ExpireTime.UnixNano()), t.ExpireTime.UnixNano()), 0, witness)
 		}
 		return
 	}
 	if !isDeletion {
-		j.effect = adds
+		s.effect = adds
 	}
 }
 

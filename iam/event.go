@@ -150,20 +150,20 @@ func (c *Call) event(kind string) *Event {
 	return e
 }
 
-// setCaller records c as the caller of the event.
-func (e *Event) setCaller(c *Principal) {
-	e.Subject = c.Subject
-	e.Impersonator = c.Impersonator
-	e.KeyID = c.KeyID
-	e.TokenID = c.TokenID
+// setCaller records p as the caller of the event.
+func (e *Event) setCaller(p *Principal) {
+	e.Subject = p.Subject
+	e.Impersonator = p.Impersonator
+	e.KeyID = p.KeyID
+	e.TokenID = p.TokenID
 }
 
 // setBearer records the holder of a token as the caller of the event.
-func (e *Event) setBearer(t *credential.Claims) {
-	e.Subject = Subject{SubjectType(t.SubjectType), t.SubjectID}
-	e.Impersonator = Subject{SubjectType(t.ImpersonatorType), t.ImpersonatorID}
-	e.KeyID = t.KeyID
-	e.TokenID = t.ID
+func (e *Event) setBearer(claims *credential.Claims) {
+	e.Subject = Subject{SubjectType(claims.SubjectType), claims.SubjectID}
+	e.Impersonator = Subject{SubjectType(claims.ImpersonatorType), claims.ImpersonatorID}
+	e.KeyID = claims.KeyID
+	e.TokenID = claims.ID
 }
 
 // path returns the resource of the operation and its ancestors.
@@ -298,10 +298,10 @@ func (c *change) setLoginEvent(call *Call, l *Login) error {
 
 // setRevokedEvent adds the audit event for the revocation of an IAM token. Whoever holds a token
 // may revoke it, so the event names the token's subject as the caller.
-func (c *change) setRevokedEvent(call *Call, t *credential.Claims) error {
+func (c *change) setRevokedEvent(call *Call, claims *credential.Claims) error {
 	e := call.event(revokeTokenEvent)
-	e.setBearer(t)
-	e.Revoked = t.ID
+	e.setBearer(claims)
+	e.Revoked = claims.ID
 	return c.setCallerEvent(e, "")
 }
 

@@ -72,15 +72,21 @@ func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, acc
 			return err
 		}
 
-		k := &FederatedCredential{ID: credential.NewID(federatedCredentialPrefix), AccountID: a.ID, FederationID: f.ID, Workload: workload, CreatedAt: c.view.Time}
-		if err := c.checkCredentialLimits(k); err != nil {
+		federated := &FederatedCredential{
+			ID:           credential.NewID(federatedCredentialPrefix),
+			AccountID:    a.ID,
+			FederationID: f.ID,
+			Workload:     workload,
+			CreatedAt:    c.view.Time,
+		}
+		if err := c.checkCredentialLimits(federated); err != nil {
 			return err
 		}
 
-		c.put(federatedCredentialKey(k.ID), k)
-		c.place(k.resource(), a.resource())
-		c.add(k.listEntry())
-		c.op.FederatedCredential = k
+		c.put(federatedCredentialKey(federated.ID), federated)
+		c.place(federated.resource(), a.resource())
+		c.add(federated.listEntry())
+		c.op.FederatedCredential = federated
 		return nil
 	})
 }
@@ -106,21 +112,21 @@ func (c *change) requireSameOrganization(a *Account, f *WorkloadFederation) erro
 
 // checkCredentialLimits rejects a new credential that duplicates an existing one or would exceed
 // maxFederatedCredentials. The commit fails if the federation's credentials change concurrently.
-func (c *change) checkCredentialLimits(k *FederatedCredential) error {
-	list := credentialsOf(k.FederationID)
+func (c *change) checkCredentialLimits(federated *FederatedCredential) error {
+	list := credentialsOf(federated.FederationID)
 	c.write.Require = append(c.write.Require, c.relationUnmodified(list, holdsRelation))
 	federationCount := 0
 	for range c.view.Tuples(entriesOf(list)) {
 		federationCount++
 	}
-	accountCredentials, err := federatedCredentials(c.ctx, c.view, k.AccountID)
+	accountCredentials, err := federatedCredentials(c.ctx, c.view, federated.AccountID)
 	if err != nil {
 		return err
 	}
 	for _, other := range accountCredentials {
-		if other.FederationID == k.FederationID && other.Workload == k.Workload {
+		if other.FederationID == federated.FederationID && other.Workload == federated.Workload {
 			message := fmt.Sprintf("the federated credential %s already links this subject to the service account", other.ID)
-			return alreadyExists("external_subject_id", k.Workload, message)
+			return alreadyExists("external_subject_id", federated.Workload, message)
 		}
 	}
 	if max(federationCount, len(accountCredentials)) >= maxFederatedCredentials {
@@ -176,20 +182,20 @@ func (s *Service) DeleteFederatedCredential(ctx context.Context, call *Call, id 
 		return nil, err
 	}
 	return s.change(ctx, call, "DeleteFederatedCredential", "Delete federated credential", func(c *change) error {
-		k := FederatedCredential{ID: id}
-		if found, err := c.load(federatedCredentialKey(id), &k); err != nil || !found {
-			return orNotFound(err, k.resource())
+		federated := FederatedCredential{ID: id}
+		if found, err := c.load(federatedCredentialKey(id), &federated); err != nil || !found {
+			return orNotFound(err, federated.resource())
 		}
-		if err := c.require("iam.federatedCredentials.delete", k.resource()); err != nil {
+		if err := c.require("iam.federatedCredentials.delete", federated.resource()); err != nil {
 			return err
 		}
-		if err := c.requireOwnerRolesOf(Subject{ServiceAccount, k.AccountID}); err != nil {
+		if err := c.requireOwnerRolesOf(Subject{ServiceAccount, federated.AccountID}); err != nil {
 			return err
 		}
-		c.op.Resource = k.resource()
-		c.op.Parent = Resource{ServiceAccountKind, k.AccountID}
+		c.op.Resource = federated.resource()
+		c.op.Parent = Resource{ServiceAccountKind, federated.AccountID}
 		// This also deletes the credential's record.
-		return c.removeReferences(k.resource(), Subject{})
+		return c.removeReferences(federated.resource(), Subject{})
 	})
 }
 
@@ -206,7 +212,7 @@ func federationOfCredential(v *authz.ReservedView, id string) (f WorkloadFederat
 // requireFederatedCredential rejects a workload's token if its federated credential or its
 // federation has been deleted. It also rejects the token if the federation is disabled now, or was
 // disabled at any time since the token was issued.
-func (c *Principal) requireFederatedCredential(v *authz.ReservedView, claims *credential.Claims) error {
+func (p *Principal) requireFederatedCredential(v *authz.ReservedView, claims *credential.Claims) error {
 	f, found, err := federationOfCredential(v, claims.KeyID)
 	switch {
 	case err != nil:
@@ -220,7 +226,7 @@ func (c *Principal) requireFederatedCredential(v *authz.ReservedView, claims *cr
 			"get a new token once it is enabled")
 	}
 	for _, key := range []string{federatedCredentialKey(claims.KeyID), workloadFederationKey(f.ID)} {
-		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})
+		p.dependsOn = append(p.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})
 	}
 	return nil
 }
@@ -228,22 +234,22 @@ func (c *Principal) requireFederatedCredential(v *authz.ReservedView, claims *cr
 // removeFederatedCredential deletes a federated credential. It returns false if the command fills up before
 // it is done. The bindings on the credential go first. The record is then removed in the same command as its
 // entries in the account's and the federation's lists.
-func (w *cascade) removeFederatedCredential(id string) bool {
-	k := FederatedCredential{ID: id}
-	resource := tuple.Filter{Type: resourceType, ID: k.resource().String()}
-	if !w.removeTuples(resource, parentRelation) || w.isFull() {
+func (cs *cascade) removeFederatedCredential(id string) bool {
+	federated := FederatedCredential{ID: id}
+	resource := tuple.Filter{Type: resourceType, ID: federated.resource().String()}
+	if !cs.removeTuples(resource, parentRelation) || cs.isFull() {
 		return false
 	}
 	lists := tuple.Filter{Type: expiryType, SubjectType: recordType, SubjectID: federatedCredentialKey(id), SubjectRelation: tuple.NonUserset}
 	for _, f := range []tuple.Filter{resource, lists} {
-		for t := range w.c.view.Tuples(f) {
-			if w.removed[t.Key()] {
+		for t := range cs.c.view.Tuples(f) {
+			if cs.removed[t.Key()] {
 				continue
 			}
-			w.removed[t.Key()] = true
-			w.c.remove(t)
+			cs.removed[t.Key()] = true
+			cs.c.remove(t)
 			if t.Object.Type == expiryType {
-				w.c.drop(federatedCredentialKey(id))
+				cs.c.drop(federatedCredentialKey(id))
 			}
 		}
 	}

@@ -211,20 +211,20 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 	})
 }
 
-func (s *SAMLSettings) update(u *SAMLSettings, fields []string) {
+func (s *SAMLSettings) update(settings *SAMLSettings, fields []string) {
 	for _, field := range fields {
 		switch field {
 		case FieldSAMLIssuer:
-			s.Issuer = u.Issuer
+			s.Issuer = settings.Issuer
 		case FieldSAMLURL:
-			s.URL = u.URL
+			s.URL = settings.URL
 		case FieldSAMLBinding:
-			s.Binding = u.Binding
+			s.Binding = settings.Binding
 		case FieldCookieMaxAge:
-			s.CookieMaxAge = u.CookieMaxAge
+			s.CookieMaxAge = settings.CookieMaxAge
 		case FieldSAMLSecurity:
-			s.EncryptedAssertions = u.EncryptedAssertions
-			s.ForceAuthentication = u.ForceAuthentication
+			s.EncryptedAssertions = settings.EncryptedAssertions
+			s.ForceAuthentication = settings.ForceAuthentication
 		}
 	}
 }
@@ -265,21 +265,21 @@ func (s *Service) DeleteFederation(ctx context.Context, call *Call, id string) (
 }
 
 // deleteFederation deletes the users of a federation and then the federation.
-func (w *cascade) deleteFederation(d *deletion) (gone bool, err error) {
-	c := w.c
+func (cs *cascade) deleteFederation(d *deletion) (gone bool, err error) {
+	c := cs.c
 	f, err := c.federationRecord(d.Resource.ID)
 	if err != nil || f == nil {
 		return err == nil, err
 	}
 	for who := range usersOf(c.view, f) {
-		if w.isFull() {
+		if cs.isFull() {
 			return false, nil
 		}
-		if err := w.deleteUser(who.ID); err != nil {
+		if err := cs.deleteUser(who.ID); err != nil {
 			return false, err
 		}
 	}
-	if w.isFull() || !w.removeAll(d.Resource, d.Subject) {
+	if cs.isFull() || !cs.removeAll(d.Resource, d.Subject) {
 		return false, nil
 	}
 	c.releaseName(Resource{OrganizationKind, f.OrganizationID}, FederationKind, f.Name)

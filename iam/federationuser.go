@@ -299,14 +299,14 @@ func (c *change) authorizeUserRemoval(organizationID string, isGone func(*User) 
 
 // deleteUser deletes a user and everything that refers to them. If the references do not fit in one command,
 // a job removes the rest. They grant nothing in the meantime, because the user's record is already gone.
-func (w *cascade) deleteUser(id string) error {
-	c := w.c
+func (cs *cascade) deleteUser(id string) error {
+	c := cs.c
 	var u User
 	if found, err := c.load(userKey(id), &u); err != nil || !found {
 		return err
 	}
 	c.dropUser(&u)
-	if !w.removeSubject(u.Subject()) {
+	if !cs.removeSubject(u.Subject()) {
 		c.saveJob(&deletion{Subject: u.Subject()})
 	}
 	c.recheckLater(Resource{}, u.Subject())

@@ -114,8 +114,8 @@ func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Oper
 }
 
 // deleteGroup deletes a group of an organization that is being deleted.
-func (w *cascade) deleteGroup(r Resource) (gone bool, err error) {
-	c := w.c
+func (cs *cascade) deleteGroup(r Resource) (gone bool, err error) {
+	c := cs.c
 	g := Group{ID: r.ID}
 	if found, err := c.load(groupKey(r.ID), &g); err != nil {
 		return false, err
@@ -124,7 +124,7 @@ func (w *cascade) deleteGroup(r Resource) (gone bool, err error) {
 		c.releaseName(Resource{OrganizationKind, g.OrganizationID}, GroupKind, g.Name)
 		c.recheckLater(r, g.subject())
 	}
-	return w.removeAll(r, g.subject()), nil
+	return cs.removeAll(r, g.subject()), nil
 }
 
 func (g *Group) subject() Subject { return Subject{GroupSubject, g.ID} }

@@ -31,14 +31,14 @@ func (k *Key) resource() Resource { return Resource{KeyKind, k.ID} }
 
 // accountOrSelf validates and returns the given account ID. If the ID is empty, it returns the ID
 // of the caller, which must then be a service account.
-func (c *Principal) accountOrSelf(account string) (string, error) {
+func (p *Principal) accountOrSelf(account string) (string, error) {
 	if account != "" {
 		return account, checkID("service_account_id", account)
 	}
-	if c.Subject.Type != ServiceAccount {
+	if p.Subject.Type != ServiceAccount {
 		return "", invalid("service_account_id", "", "the caller is not a service account and has no keys", "set the ID of a service account")
 	}
-	return c.Subject.ID, nil
+	return p.Subject.ID, nil
 }
 
 // CreateKey generates an authorized key for a service account. An empty accountID means the caller's own

@@ -41,9 +41,9 @@ func (u *lastUses) record(id string, ns int64) {
 
 // noteCaller records that a caller's API key or access key was used. It takes the lock only once
 // an hour for each cached caller, so it is cheap enough to call for every request.
-func (u *lastUses) noteCaller(c *Principal, ns int64) {
-	if last := c.usedAt.Load(); isLaterHour(last, ns) && c.usedAt.CompareAndSwap(last, ns) {
-		u.record(c.KeyID, ns)
+func (u *lastUses) noteCaller(p *Principal, ns int64) {
+	if last := p.usedAt.Load(); isLaterHour(last, ns) && p.usedAt.CompareAndSwap(last, ns) {
+		u.record(p.KeyID, ns)
 	}
 }
 

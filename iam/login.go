@@ -443,8 +443,8 @@ func loginEnded() *Error {
 }
 
 // requireLogin rejects a caller whose login has expired, was revoked, or has ended because the identity
-// provider's settings changed. It also makes c expire no later than the login.
-func (c *Principal) requireLogin(v *authz.ReservedView, id string) error {
+// provider's settings changed. It also makes p expire no later than the login.
+func (p *Principal) requireLogin(v *authz.ReservedView, id string) error {
 	var l Login
 	found, err := load(v, loginKey(id), &l)
 	if err != nil || !found {
@@ -455,28 +455,28 @@ func (c *Principal) requireLogin(v *authz.ReservedView, id string) error {
 		return orElse(err, loginEnded())
 	}
 
-	if c.validUntil == 0 || end < c.validUntil {
-		c.validUntil = end
+	if p.validUntil == 0 || end < p.validUntil {
+		p.validUntil = end
 	}
-	c.ExpiresAt = min(c.ExpiresAt, end/1e9)
+	p.ExpiresAt = min(p.ExpiresAt, end/1e9)
 
-	// requireUsable has already added the user's record to c.dependsOn.
+	// requireUsable has already added the user's record to p.dependsOn.
 	u, err := userAt(v, l.UserID)
 	if err != nil {
 		return err
 	}
 	l.applyRevocations(u)
-	c.revokedIn = l.RevokedIn
+	p.revokedIn = l.RevokedIn
 
 	// If a service account's token has a login, the login belongs to a user who is impersonating the account.
 	// Reject the token if that login was revoked in the account's organization.
-	if c.Subject.Type == ServiceAccount {
-		if revoked, err := c.isRevokedOn(v, Resource{ServiceAccountKind, c.Subject.ID}); err != nil || revoked {
+	if p.Subject.Type == ServiceAccount {
+		if revoked, err := p.isRevokedOn(v, Resource{ServiceAccountKind, p.Subject.ID}); err != nil || revoked {
 			return orElse(err, loginEnded())
 		}
 	}
 
-	c.dependsOn = append(c.dependsOn,
+	p.dependsOn = append(p.dependsOn,
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: loginKey(id)},
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(l.FederationID)})
 	return nil

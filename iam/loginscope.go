@@ -140,12 +140,12 @@ func (l *Login) applyRevocations(u *User) {
 }
 
 // isRevokedOn reports whether any of the resources is in an organization that has revoked the caller's login.
-func (c *Principal) isRevokedOn(v *authz.ReservedView, resources ...Resource) (bool, error) {
-	if len(c.revokedIn) == 0 {
+func (p *Principal) isRevokedOn(v *authz.ReservedView, resources ...Resource) (bool, error) {
+	if len(p.revokedIn) == 0 {
 		return false, nil
 	}
 	for _, r := range resources {
-		if top, _, err := organizationAbove(v, r); err != nil || slices.Contains(c.revokedIn, top.ID) {
+		if top, _, err := organizationAbove(v, r); err != nil || slices.Contains(p.revokedIn, top.ID) {
 			return err == nil, err
 		}
 	}
@@ -155,8 +155,8 @@ func (c *Principal) isRevokedOn(v *authz.ReservedView, resources ...Resource) (b
 // requireNotRevokedOn returns an error if the caller's login has been revoked in the organization
 // of a resource. Permission checks already include this test. Code that lets a caller do
 // something without a permission check must call it explicitly.
-func (c *Principal) requireNotRevokedOn(v *authz.ReservedView, resource Resource) error {
-	if revoked, err := c.isRevokedOn(v, resource); err != nil || !revoked {
+func (p *Principal) requireNotRevokedOn(v *authz.ReservedView, resource Resource) error {
+	if revoked, err := p.isRevokedOn(v, resource); err != nil || !revoked {
 		return err
 	}
 	e := loginEnded()

@@ -173,31 +173,31 @@ func (s *Service) deleteExpired(ctx context.Context) (more bool, err error) {
 
 // deleteHour deletes the records in one hourly expiry bucket, as many as one command can hold. It reports
 // whether the bucket is now empty.
-func (w *cascade) deleteHour(hour int64) (gone bool, err error) {
-	c := w.c
+func (cs *cascade) deleteHour(hour int64) (gone bool, err error) {
+	c := cs.c
 	// Bucket n covers the times from hour n-1 to hour n.
 	o := expiryBucket((hour - 1) * int64(time.Hour))
 	for t := range c.view.Tuples(entriesOf(o)) {
 		key := t.Subject.ID
-		if len(c.write.Records) >= maxExpired || w.isFull() {
+		if len(c.write.Records) >= maxExpired || cs.isFull() {
 			return false, nil
 		}
 		if slices.ContainsFunc(c.write.Records, func(r authz.RecordUpdate) bool { return r.Key == key }) {
 			return false, nil // one command cannot change a record twice
 		}
-		done, err := w.deleteExpired(key)
+		done, err := cs.deleteExpired(key)
 		if err != nil || !done {
 			return false, err
 		}
-		w.removed[t.Key()] = true
+		cs.removed[t.Key()] = true
 		c.remove(t)
 	}
 	return true, nil
 }
 
 // deleteExpired deletes an expired record and everything that belongs to it.
-func (w *cascade) deleteExpired(key string) (done bool, err error) {
-	c := w.c
+func (cs *cascade) deleteExpired(key string) (done bool, err error) {
+	c := cs.c
 	switch {
 	case strings.HasPrefix(key, "operation/"):
 		var op Operation
@@ -215,7 +215,7 @@ func (w *cascade) deleteExpired(key string) (done bool, err error) {
 			c.expire(key, time.Duration(remaining))
 			return true, nil
 		}
-		if !w.removeTuples(tuple.Filter{Type: operationType, ID: op.ID}, "") {
+		if !cs.removeTuples(tuple.Filter{Type: operationType, ID: op.ID}, "") {
 			return false, nil
 		}
 
@@ -238,7 +238,7 @@ func (w *cascade) deleteExpired(key string) (done bool, err error) {
 		if err != nil || !found {
 			return err == nil, err
 		}
-		if !w.recheck(&remaining) {
+		if !cs.recheck(&remaining) {
 			return false, nil
 		}
 	}
@@ -249,8 +249,8 @@ func (w *cascade) deleteExpired(key string) (done bool, err error) {
 
 // recheck removes references that were added while their target was being deleted. It reports
 // whether all of them fit into the command.
-func (w *cascade) recheck(late *lateReferences) (done bool) {
-	c := w.c
+func (cs *cascade) recheck(late *lateReferences) (done bool) {
+	c := cs.c
 	if late.Resource != (Resource{}) {
 		// The resource may have been registered again, because services choose their own IDs.
 		if _, found := parentOf(c.view, late.Resource); found {
@@ -263,7 +263,7 @@ func (w *cascade) recheck(late *lateReferences) (done bool) {
 			return true
 		}
 	}
-	return w.removeAll(late.Resource, late.Subject)
+	return cs.removeAll(late.Resource, late.Subject)
 }
 
 // expiringRecords lists the kinds of records that have a field "expiresAt" in Unix nanoseconds.

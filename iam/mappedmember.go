@@ -195,8 +195,8 @@ func (c *change) removeMappedMembersLater(job deletion, items []GroupMappingItem
 
 // removeMappedMembers removes the memberships that the job's mapping items have created. It skips
 // items that have become active again since the job was scheduled.
-func (w *cascade) removeMappedMembers(d *deletion) (gone bool, err error) {
-	c := w.c
+func (cs *cascade) removeMappedMembers(d *deletion) (gone bool, err error) {
+	c := cs.c
 	mapping, err := c.groupMapping(d.Resource.ID)
 	if err != nil {
 		return false, err
@@ -217,7 +217,7 @@ func (w *cascade) removeMappedMembers(d *deletion) (gone bool, err error) {
 			if done[userID] {
 				continue
 			}
-			if w.isFull() || len(c.write.Require) >= maxRequirements {
+			if cs.isFull() || len(c.write.Require) >= maxRequirements {
 				return false, nil
 			}
 

@@ -59,8 +59,8 @@ func (s *Service) deleteOldOperations(ctx context.Context) error {
 // organization's operations are kept until its share is used up. The remaining finished operations are
 // deleted, as are the operations of deleted organizations. Expiry buckets that are due within about a day are
 // skipped, because maintenance deletes them soon and they also hold idempotency keys.
-func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
-	c := w.c
+func (cs *cascade) deleteOldOperations(limit int64) (more bool, err error) {
+	c := cs.c
 	now := c.view.Time
 	kept := &work.Budget{Size: limit, Part: work.DataPart}
 	for expiry := now + int64(operationTTL); expiry > now+int64(idempotencyTTL+time.Hour); expiry -= int64(time.Hour) {
@@ -77,7 +77,7 @@ func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 			if len(c.write.Records) == maxDeletedOperations {
 				return true, nil
 			}
-			if err := w.deleteOperation(t); err != nil {
+			if err := cs.deleteOperation(t); err != nil {
 				return false, err
 			}
 		}
@@ -88,8 +88,8 @@ func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 // deleteOperation deletes an operation, given its tuple in an expiry bucket. It skips unfinished operations.
 // It also skips an operation that finished in a later hour than it started, because that operation is also
 // listed in a later bucket.
-func (w *cascade) deleteOperation(listed tuple.Tuple) error {
-	c := w.c
+func (cs *cascade) deleteOperation(listed tuple.Tuple) error {
+	c := cs.c
 	var op Operation
 	if _, err := load(c.view, listed.Subject.ID, &op); err != nil {
 		return err

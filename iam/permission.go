@@ -10,16 +10,16 @@ import (
 )
 
 // allows reports whether the caller has a permission, or a role, on a resource.
-func (c *Principal) allows(ctx context.Context, v *authz.ReservedView, name string, resource Resource) (bool, error) {
+func (p *Principal) allows(ctx context.Context, v *authz.ReservedView, name string, resource Resource) (bool, error) {
 	// Let other requests run. A single request may call this method many times, for example once per list
 	// entry.
 	if err := authz.Yield(ctx); err != nil {
 		return false, err
 	}
-	if revoked, err := c.isRevokedOn(v, resource); err != nil || revoked {
+	if revoked, err := p.isRevokedOn(v, resource); err != nil || revoked {
 		return false, err
 	}
-	return holds(ctx, v, c.identities(), name, resource)
+	return holds(ctx, v, p.identities(), name, resource)
 }
 
 // holds reports whether a subject has the named permission or role on a resource. The binding may be for any
@@ -51,13 +51,13 @@ func holdsOn(
 }
 
 // requirePermission returns an error if the caller lacks a permission.
-func (c *Principal) requirePermission(ctx context.Context, v *authz.ReservedView, permission string, resource Resource) error {
-	ok, err := c.allows(ctx, v, permission, resource)
+func (p *Principal) requirePermission(ctx context.Context, v *authz.ReservedView, permission string, resource Resource) error {
+	ok, err := p.allows(ctx, v, permission, resource)
 	if err != nil {
 		return err
 	}
 	if !ok {
-		return orElse(c.requireNotRevokedOn(v, resource), denied(c.Subject, permission, resource))
+		return orElse(p.requireNotRevokedOn(v, resource), denied(p.Subject, permission, resource))
 	}
 	return nil
 }
@@ -65,20 +65,20 @@ func (c *Principal) requirePermission(ctx context.Context, v *authz.ReservedView
 // grantingBinding returns a binding that gives the caller a permission or role on a resource, or nil if there
 // is none. The IAM's schema has no exclusions, so other tuples cannot cancel the binding. The caller keeps
 // the access as long as the binding's tuples exist and its role is unchanged.
-func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, c *Principal, name string, resource Resource) (*effectiveBinding, error) {
-	if ok, err := c.allows(ctx, v, name, resource); err != nil || !ok {
+func (s *Service) grantingBinding(ctx context.Context, v *authz.ReservedView, p *Principal, name string, resource Resource) (*effectiveBinding, error) {
+	if ok, err := p.allows(ctx, v, name, resource); err != nil || !ok {
 		return nil, err
 	}
 	path, err := pathOf(v, resource)
 	if err != nil {
 		return nil, err
 	}
-	for b := range membershipOf(v, c.identities()).effectiveBindings(v, path) {
+	for b := range membershipOf(v, p.identities()).effectiveBindings(v, path) {
 		if ok, err := s.roleGrants(v, b.RoleID, name); err != nil {
 			return nil, err
 		} else if ok {
 			return &b, nil
 		}
 	}
-	return nil, internalError("find what allows", fmt.Errorf("%s has %s on %s, but no binding that gives it", c.Subject, name, resource))
+	return nil, internalError("find what allows", fmt.Errorf("%s has %s on %s, but no binding that gives it", p.Subject, name, resource))
 }

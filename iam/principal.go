@@ -57,15 +57,15 @@ type Principal struct {
 }
 
 // AuditName returns the name of the caller in the audit trail.
-func (c *Principal) AuditName() string {
-	if c.Impersonator == (Subject{}) {
-		return c.Subject.String()
+func (p *Principal) AuditName() string {
+	if p.Impersonator == (Subject{}) {
+		return p.Subject.String()
 	}
-	return c.Subject.String() + " impersonated by " + c.Impersonator.String()
+	return p.Subject.String() + " impersonated by " + p.Impersonator.String()
 }
 
 // IsAnonymous reports whether the call carries no authentication.
-func (c *Principal) IsAnonymous() bool { return c.Subject == Subject{} }
+func (p *Principal) IsAnonymous() bool { return p.Subject == Subject{} }
 
 var (
 	allUsers      = Subject{System, AllUsers}.tuple()
@@ -120,7 +120,7 @@ func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *c
 		return c, nil
 	}
 
-	c := &Principal{
+	p := &Principal{
 		Subject:      Subject{SubjectType(claims.SubjectType), claims.SubjectID},
 		Impersonator: Subject{SubjectType(claims.ImpersonatorType), claims.ImpersonatorID},
 		KeyID:        claims.KeyID,
@@ -129,28 +129,28 @@ func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *c
 		SessionName:  session,
 	}
 
-	if err := c.requireNotRevoked(v); err != nil {
+	if err := p.requireNotRevoked(v); err != nil {
 		return nil, err
 	}
-	for _, who := range []Subject{c.Subject, c.Impersonator} {
-		if err := c.requireUsable(v, who); err != nil {
+	for _, who := range []Subject{p.Subject, p.Impersonator} {
+		if err := p.requireUsable(v, who); err != nil {
 			return nil, err
 		}
 	}
-	if err := c.requireCredential(v, claims); err != nil {
+	if err := p.requireCredential(v, claims); err != nil {
 		return nil, err
 	}
 
-	if c.Subject.Type != UserAccount {
-		path, err := homeOf(v, c.Subject, "")
+	if p.Subject.Type != UserAccount {
+		path, err := homeOf(v, p.Subject, "")
 		if err != nil {
 			return nil, err
 		}
 		if len(path) > 0 {
-			c.organization = path[len(path)-1].ID
+			p.organization = path[len(path)-1].ID
 		}
 	}
-	return c, s.completeCaller(v, key, c)
+	return p, s.completeCaller(v, key, p)
 }
 
 // isFromFuture reports whether a credential's issue time, in Unix nanoseconds, is more than a minute after
@@ -161,21 +161,21 @@ func isFromFuture(v *authz.ReservedView, issuedAt int64) bool {
 }
 
 // requireCredential rejects a token if the credential that was exchanged for it is no longer valid. That
-// credential is a key, a login or a federated credential, depending on the prefix of c.KeyID.
-func (c *Principal) requireCredential(v *authz.ReservedView, claims *credential.Claims) error {
+// credential is a key, a login or a federated credential, depending on the prefix of p.KeyID.
+func (p *Principal) requireCredential(v *authz.ReservedView, claims *credential.Claims) error {
 	switch {
-	case c.KeyID == "":
+	case p.KeyID == "":
 		return nil
-	case strings.HasPrefix(c.KeyID, federatedCredentialPrefix):
-		return c.requireFederatedCredential(v, claims)
-	case strings.HasPrefix(c.KeyID, loginPrefix):
-		return c.requireLogin(v, c.KeyID)
+	case strings.HasPrefix(p.KeyID, federatedCredentialPrefix):
+		return p.requireFederatedCredential(v, claims)
+	case strings.HasPrefix(p.KeyID, loginPrefix):
+		return p.requireLogin(v, p.KeyID)
 	}
-	if _, ok := v.Record(keyKey(c.KeyID)); !ok {
+	if _, ok := v.Record(keyKey(p.KeyID)); !ok {
 		return detailedError(apierr.IAMTokenRevoked, apierr.ResourceType("key"),
 			"the key that was used to create the token has been deleted", "create a token with another key")
 	}
-	c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: keyKey(c.KeyID)})
+	p.dependsOn = append(p.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: keyKey(p.KeyID)})
 	return nil
 }
 
@@ -183,13 +183,13 @@ func (c *Principal) requireCredential(v *authz.ReservedView, claims *credential.
 var anonymous = &Principal{subjects: []tuple.Subject{allUsers}}
 
 // completeCaller adds the caller's system groups and caches the caller.
-func (s *Service) completeCaller(v *authz.ReservedView, key callerKey, c *Principal) error {
-	implied, err := s.systemGroups(v, c.Subject)
+func (s *Service) completeCaller(v *authz.ReservedView, key callerKey, p *Principal) error {
+	implied, err := s.systemGroups(v, p.Subject)
 	if err != nil {
 		return err
 	}
-	c.subjects = append([]tuple.Subject{c.Subject.tuple()}, implied...)
-	s.callers.put(v, key, c)
+	p.subjects = append([]tuple.Subject{p.Subject.tuple()}, implied...)
+	s.callers.put(v, key, p)
 	return nil
 }
 
@@ -208,11 +208,11 @@ func (s *Service) callerOfSubject(v *authz.ReservedView, who Subject) (*Principa
 	if err := who.check("subject"); err != nil {
 		return nil, err
 	}
-	c := &Principal{Subject: who}
-	if err := c.requireUsable(v, who); err != nil {
+	p := &Principal{Subject: who}
+	if err := p.requireUsable(v, who); err != nil {
 		return nil, err
 	}
-	return c, s.completeCaller(v, key, c)
+	return p, s.completeCaller(v, key, p)
 }
 
 // verifyToken verifies a token's signature and lifetime.
@@ -234,22 +234,22 @@ func (s *Service) verifyToken(v *authz.ReservedView, token string) (*credential.
 	return claims, nil
 }
 
-// requireNotRevoked rejects a revoked token. It adds the token's revocation records to c.dependsOn, so that a
-// later revocation invalidates c.
-func (c *Principal) requireNotRevoked(v *authz.ReservedView) error {
-	for _, key := range revocationKeys(c.TokenID) {
+// requireNotRevoked rejects a revoked token. It adds the token's revocation records to p.dependsOn, so that a
+// later revocation invalidates p.
+func (p *Principal) requireNotRevoked(v *authz.ReservedView) error {
+	for _, key := range revocationKeys(p.TokenID) {
 		if _, revoked := v.Record(key); revoked {
 			return detailedError(apierr.IAMTokenRevoked, apierr.ResourceType("iam_token"), "The token has been revoked", "get a new one")
 		}
-		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordIs, Record: key})
+		p.dependsOn = append(p.dependsOn, authz.Requirement{Kind: authz.RecordIs, Record: key})
 	}
 	return nil
 }
 
 // requireUsable rejects a subject that does not exist, is suspended or has expired. It adds
-// the records that it reads to c.dependsOn, and lowers c.validUntil to the subject's expiry.
+// the records that it reads to p.dependsOn, and lowers p.validUntil to the subject's expiry.
 // The zero subject is accepted.
-func (c *Principal) requireUsable(v *authz.ReservedView, who Subject) error {
+func (p *Principal) requireUsable(v *authz.ReservedView, who Subject) error {
 	if who == (Subject{}) {
 		return nil
 	}
@@ -270,7 +270,7 @@ func (c *Principal) requireUsable(v *authz.ReservedView, who Subject) error {
 		}
 		// Treat a federation's users as deleted as soon as the federation's deletion starts.
 		found = found && (f == nil || !f.Deleting)
-		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: federationKey(federation)})
+		p.dependsOn = append(p.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: federationKey(federation)})
 	}
 	if !found {
 		return detailedError(apierr.AccountNotActive, apierr.Case("account_deleted"), who.String()+" does not exist", "check the ID, or use another account")
@@ -280,11 +280,11 @@ func (c *Principal) requireUsable(v *authz.ReservedView, who Subject) error {
 	if err != nil {
 		return err
 	}
-	if expiresAt != 0 && (c.validUntil == 0 || expiresAt < c.validUntil) {
-		c.validUntil = expiresAt
+	if expiresAt != 0 && (p.validUntil == 0 || expiresAt < p.validUntil) {
+		p.validUntil = expiresAt
 	}
 
-	c.dependsOn = append(c.dependsOn,
+	p.dependsOn = append(p.dependsOn,
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: key},
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: disabledKey(who.ID)})
 	return nil
@@ -354,11 +354,11 @@ func (s *Service) systemGroups(v *authz.ReservedView, who Subject) ([]tuple.Subj
 
 // identities returns the caller's subject, followed by its system groups. A Principal that did
 // not come from authentication, such as the zero value, counts as anonymous.
-func (c *Principal) identities() []tuple.Subject {
-	if c.subjects == nil {
+func (p *Principal) identities() []tuple.Subject {
+	if p.subjects == nil {
 		return anonymous.subjects
 	}
-	return c.subjects
+	return p.subjects
 }
 
 // Authenticate verifies an IAM token and returns the caller that it belongs to.

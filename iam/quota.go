@@ -158,14 +158,14 @@ func quotaServices(kind string) ([]string, error) {
 
 // authorizeGetQuotas returns an error unless the resource exists and the caller may read its quotas. The
 // caller needs either SERVICE.quotas.get or quota-manager.quotaLimits.get.
-func (c *Principal) authorizeGetQuotas(ctx context.Context, v *authz.ReservedView, service string, resource Resource) error {
+func (p *Principal) authorizeGetQuotas(ctx context.Context, v *authz.ReservedView, service string, resource Resource) error {
 	if !resourceExists(v, resource) {
 		return notFound(resource)
 	}
-	if ok, err := c.allows(ctx, v, service+".quotas.get", resource); err != nil || ok {
+	if ok, err := p.allows(ctx, v, service+".quotas.get", resource); err != nil || ok {
 		return err
 	}
-	return c.requirePermission(ctx, v, "quota-manager.quotaLimits.get", resource)
+	return p.requirePermission(ctx, v, "quota-manager.quotaLimits.get", resource)
 }
 
 // quotaAt returns the usage and limit of a quota in a cloud or an organization. Memory usage is always this

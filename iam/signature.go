@@ -37,13 +37,13 @@ const maxSignatureAge = 15 * 60 // seconds
 
 // checkTime rejects a signature that has expired or is dated too far in the future. The current time is given
 // in Unix seconds.
-func (g *Signature) checkTime(now int64) error {
+func (sig *Signature) checkTime(now int64) error {
 	life := int64(maxSignatureAge)
-	if g.ExpiresIn != 0 {
-		life = g.ExpiresIn
+	if sig.ExpiresIn != 0 {
+		life = sig.ExpiresIn
 	}
-	switch age := now - g.SignedAt; {
-	case age > life && g.ExpiresIn != 0:
+	switch age := now - sig.SignedAt; {
+	case age > life && sig.ExpiresIn != 0:
 		return newError(apierr.SignatureExpired, "the presigned URL has expired", "create a new one")
 	case age > life || age < -maxSignatureAge:
 		return newError(apierr.SignatureExpired,
@@ -54,31 +54,31 @@ func (g *Signature) checkTime(now int64) error {
 }
 
 // isSignedWith reports whether the signature is valid for the given secret key. The signed text must also
-// contain g's time, region and service.
-func (g *Signature) isSignedWith(secret string) bool {
-	day, scope := g.scope()
+// contain sig's time, region and service.
+func (sig *Signature) isSignedWith(secret string) bool {
+	day, scope := sig.scope()
 	signs := func(text string) bool {
-		want := credential.SignV4(secret, day, g.Region, g.Service, text)
-		return hmac.Equal([]byte(want), []byte(g.Signature)) && strings.HasPrefix(text, "AWS4-HMAC-SHA256"+scope)
+		want := credential.SignV4(secret, day, sig.Region, sig.Service, text)
+		return hmac.Equal([]byte(want), []byte(sig.Signature)) && strings.HasPrefix(text, "AWS4-HMAC-SHA256"+scope)
 	}
-	return signs(g.StringToSign) || (g.Alternative != "" && signs(g.Alternative))
+	return signs(sig.StringToSign) || (sig.Alternative != "" && signs(sig.Alternative))
 }
 
 // scope returns the signature's date as YYYYMMDD, and the timestamp and credential scope lines. Every string
 // to sign has these two lines after the algorithm name.
-func (g *Signature) scope() (day, lines string) {
-	timestamp := time.Unix(g.SignedAt, 0).UTC().Format("20060102T150405Z")
+func (sig *Signature) scope() (day, lines string) {
+	timestamp := time.Unix(sig.SignedAt, 0).UTC().Format("20060102T150405Z")
 	day, _, _ = strings.Cut(timestamp, "T")
-	return day, "\n" + timestamp + "\n" + day + "/" + g.Region + "/" + g.Service + "/aws4_request\n"
+	return day, "\n" + timestamp + "\n" + day + "/" + sig.Region + "/" + sig.Service + "/aws4_request\n"
 }
 
 // signer authenticates a signature at the view v, and counts the authentication in the metrics.
-func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Principal, error) {
+func (s *Service) signer(v *authz.ReservedView, sig *Signature) (*Principal, error) {
 	keyType := accessKeyCredential
-	if g.SessionToken != "" {
+	if sig.SessionToken != "" {
 		keyType = ephemeralKeyCredential
 	}
-	c, err := s.verifySignature(v, g)
+	c, err := s.verifySignature(v, sig)
 	// Report the account and key only for service accounts that are not being impersonated.
 	var account, key string
 	if err == nil && c.Subject.Type == ServiceAccount && c.Impersonator == (Subject{}) {
@@ -89,11 +89,11 @@ func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Principal, error
 }
 
 // verifySignature verifies a signature and returns the caller who made it.
-func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Principal, error) {
-	if err := g.checkTime(v.Time / 1e9); err != nil {
+func (s *Service) verifySignature(v *authz.ReservedView, sig *Signature) (*Principal, error) {
+	if err := sig.checkTime(v.Time / 1e9); err != nil {
 		return nil, err
 	}
-	k, err := s.keyOfSignature(v, g)
+	k, err := s.keyOfSignature(v, sig)
 	if err != nil {
 		return nil, err
 	}
@@ -121,38 +121,38 @@ type signerKey struct {
 // keyOfSignature verifies a signature and returns the key that made it. It does not check the signature's
 // age. To prevent probing for keys, an unknown key takes the same time and causes the same error as a wrong
 // signature.
-func (s *Service) keyOfSignature(v *authz.ReservedView, g *Signature) (signerKey, error) {
+func (s *Service) keyOfSignature(v *authz.ReservedView, sig *Signature) (signerKey, error) {
 	data, err := s.dataKey(v)
 	if err != nil || data == nil {
 		return signerKey{}, orElse(err, signatureMismatch())
 	}
 
-	if g.SessionToken != "" {
-		session, secret, ok := data.sessions.OpenSession(g.SessionToken)
+	if sig.SessionToken != "" {
+		session, secret, ok := data.sessions.OpenSession(sig.SessionToken)
 		// The signature is verified first, so that a forged token takes as long as a genuine one.
-		if !g.isSignedWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {
+		if !sig.isSignedWith(secret) || !ok || session.AccessKeyID != sig.AccessKeyID {
 			return signerKey{}, signatureMismatch()
 		}
 		return signerKey{secret: secret, session: &session}, nil
 	}
 
-	k, secret, err := data.accessKey(v, credential.ParseAccessKeyID(g.AccessKeyID))
+	k, secret, err := data.accessKey(v, credential.ParseAccessKeyID(sig.AccessKeyID))
 	if err != nil {
 		return signerKey{}, err
 	}
-	if !g.isSignedWith(secret) || k.ID == decoyID {
+	if !sig.isSignedWith(secret) || k.ID == decoyID {
 		return signerKey{}, signatureMismatch()
 	}
 	return signerKey{secret: secret, static: k}, nil
 }
 
 // AuthenticateSignature verifies a signature and returns the caller who made it.
-func (s *Service) AuthenticateSignature(ctx context.Context, g *Signature, consistency authz.Consistency) (*Principal, error) {
+func (s *Service) AuthenticateSignature(ctx context.Context, sig *Signature, consistency authz.Consistency) (*Principal, error) {
 	v, err := s.view(ctx, consistency)
 	if err != nil {
 		return nil, err
 	}
-	return s.signer(v, g)
+	return s.signer(v, sig)
 }
 
 func signatureMismatch() *Error {
@@ -189,15 +189,15 @@ func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Princip
 	if c := s.callers.find(v, key); c != nil {
 		return c, nil
 	}
-	c := &Principal{
+	p := &Principal{
 		Subject:   Subject{ServiceAccount, k.AccountID},
 		KeyID:     k.ID,
 		dependsOn: []authz.Requirement{{Kind: authz.RecordUnchanged, Record: accessKeyKey(k.ID)}},
 	}
-	if err := c.requireUsable(v, c.Subject); err != nil {
+	if err := p.requireUsable(v, p.Subject); err != nil {
 		return nil, err
 	}
-	return c, s.completeCaller(v, key, c)
+	return p, s.completeCaller(v, key, p)
 }
 
 // SignedChunk is one chunk, or the trailer, of a streaming upload that is signed with AWS
@@ -214,24 +214,24 @@ const emptySHA256 = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b785
 // itself. The signatures form a chain, so the caller must pass the signature that precedes chunks[0].
 // VerifyChunks does not authenticate the caller or check the age of the request's signature, which may expire
 // during a long upload.
-func (s *Service) VerifyChunks(ctx context.Context, g *Signature, previous string, chunks []SignedChunk) error {
+func (s *Service) VerifyChunks(ctx context.Context, sig *Signature, previous string, chunks []SignedChunk) error {
 	// Read the latest view. Another node may have accepted the request with a key that this node has not seen
 	// yet.
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return err
 	}
-	k, err := s.keyOfSignature(v, g)
+	k, err := s.keyOfSignature(v, sig)
 	if err != nil {
 		return err
 	}
-	day, scope := g.scope()
+	day, scope := sig.scope()
 	for _, c := range chunks {
 		text := "AWS4-HMAC-SHA256-PAYLOAD" + scope + previous + "\n" + emptySHA256 + "\n" + c.SHA256
 		if c.IsTrailer {
 			text = "AWS4-HMAC-SHA256-TRAILER" + scope + previous + "\n" + c.SHA256
 		}
-		if !hmac.Equal([]byte(credential.SignV4(k.secret, day, g.Region, g.Service, text)), []byte(c.Signature)) {
+		if !hmac.Equal([]byte(credential.SignV4(k.secret, day, sig.Region, sig.Service, text)), []byte(c.Signature)) {
 			return newError(apierr.SignatureMismatch, "the signature of a chunk is wrong", "check that no proxy changes the body, and upload it again")
 		}
 		previous = c.Signature

@@ -38,7 +38,7 @@ func groupsWithMember(ctx context.Context, v *authz.ReservedView, who Subject, o
 //
 // The number of groups in the result is limited. Counting only one organization keeps other organizations
 // from locking a user out by adding them to too many groups.
-func (s *Service) AuthenticateIn(ctx context.Context, organizationID, token string, g *Signature, at authz.Consistency) (*Principal, []*Group, error) {
+func (s *Service) AuthenticateIn(ctx context.Context, organizationID, token string, sig *Signature, at authz.Consistency) (*Principal, []*Group, error) {
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, nil, err
 	}
@@ -47,7 +47,7 @@ func (s *Service) AuthenticateIn(ctx context.Context, organizationID, token stri
 	if err != nil {
 		return nil, nil, err
 	}
-	caller, err := s.callerOfRequest(v, token, "", g, Subject{})
+	caller, err := s.callerOfRequest(v, token, "", sig, Subject{})
 	if err != nil {
 		return nil, nil, err
 	}

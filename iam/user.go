@@ -245,22 +245,22 @@ func (s *Service) User(ctx context.Context, call *Call, id string) (*User, error
 }
 
 // user returns the user with the given ID, without the details that the caller may not see.
-func (c *Principal) user(ctx context.Context, v *authz.ReservedView, id string) (*User, error) {
+func (p *Principal) user(ctx context.Context, v *authz.ReservedView, id string) (*User, error) {
 	u, err := userAt(v, id)
 	if err != nil {
 		return nil, err
 	}
-	if u.Email, err = c.emailOf(v, u); err != nil {
+	if u.Email, err = p.emailOf(v, u); err != nil {
 		return nil, err
 	}
 	u.OtherEmails = nil
 	u.Revocations = nil
-	if u.Subject() == c.Subject {
+	if u.Subject() == p.Subject {
 		return u, nil
 	}
 	var seen []string
 	for _, id := range u.Organizations {
-		if ok, err := c.allows(ctx, v, getOrganization, Resource{OrganizationKind, id}); err != nil {
+		if ok, err := p.allows(ctx, v, getOrganization, Resource{OrganizationKind, id}); err != nil {
 			return nil, err
 		} else if ok {
 			seen = append(seen, id)
@@ -273,8 +273,8 @@ func (c *Principal) user(ctx context.Context, v *authz.ReservedView, id string) 
 // emailOf returns u's email address as the caller may see it. Each organization stores its own address, and
 // only the organizations that u shares with the caller are considered. The result is empty if there are none,
 // or if their addresses differ.
-func (c *Principal) emailOf(v *authz.ReservedView, u *User) (string, error) {
-	callerOrganizations, err := organizationsOfSubject(v, c.Subject)
+func (p *Principal) emailOf(v *authz.ReservedView, u *User) (string, error) {
+	callerOrganizations, err := organizationsOfSubject(v, p.Subject)
 	var emails []string
 	for _, id := range callerOrganizations {
 		if slices.Contains(u.Organizations, id) {
@@ -422,28 +422,28 @@ func (c *change) leaveOrganization(u *User, organization Resource) error {
 }
 
 // removeSubjectFrom removes the bindings and group memberships of a subject in an organization.
-func (w *cascade) removeSubjectFrom(organization Resource, who Subject) (gone bool, err error) {
+func (cs *cascade) removeSubjectFrom(organization Resource, who Subject) (gone bool, err error) {
 	for _, kind := range []string{resourceType, groupType} {
 		f := grantedTo(who)
 		f.Type = kind
-		for t := range withExpired(w.c.view).Tuples(f) {
+		for t := range withExpired(cs.c.view).Tuples(f) {
 			resource := resourceOf(t.Object.ID)
 			if kind == groupType {
 				resource = Resource{GroupKind, t.Object.ID}
 			} else if isRole(t.Relation) {
 				resource = bindingOf(t).Resource
 			}
-			top, _, err := organizationAbove(w.c.view, resource)
+			top, _, err := organizationAbove(cs.c.view, resource)
 			if err != nil {
 				return false, err
 			}
 			if top != organization {
 				continue
 			}
-			if w.isFull() {
+			if cs.isFull() {
 				return false, nil
 			}
-			w.c.remove(t)
+			cs.c.remove(t)
 		}
 	}
 	return true, nil

@@ -99,19 +99,19 @@ const (
 	FieldScopes      = "scopes"
 )
 
-// update copies the named fields from b. An empty name leaves the name unchanged, as in Yandex
+// update copies the named fields from about. An empty name leaves the name unchanged, as in Yandex
 // Cloud's API.
-func (a *About) update(b About, fields []string) {
+func (a *About) update(about About, fields []string) {
 	for _, f := range fields {
 		switch f {
 		case FieldName:
-			if b.Name != "" {
-				a.Name = b.Name
+			if about.Name != "" {
+				a.Name = about.Name
 			}
 		case FieldDescription:
-			a.Description = b.Description
+			a.Description = about.Description
 		case FieldLabels:
-			a.Labels = b.Labels
+			a.Labels = about.Labels
 		}
 	}
 }

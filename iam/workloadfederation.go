@@ -256,9 +256,9 @@ func (s *Service) DeleteWorkloadFederation(ctx context.Context, call *Call, id s
 
 // removeCredentialsOf deletes the credentials of a federation. It reports whether all of them fit
 // into the command.
-func (w *cascade) removeCredentialsOf(federationID string) bool {
-	for t := range w.c.view.Tuples(entriesOf(credentialsOf(federationID))) {
-		if !w.removed[t.Key()] && !w.removeFederatedCredential(federatedCredentialID(t.Subject.ID)) {
+func (cs *cascade) removeCredentialsOf(federationID string) bool {
+	for t := range cs.c.view.Tuples(entriesOf(credentialsOf(federationID))) {
+		if !cs.removed[t.Key()] && !cs.removeFederatedCredential(federatedCredentialID(t.Subject.ID)) {
 			return false
 		}
 	}
@@ -266,14 +266,14 @@ func (w *cascade) removeCredentialsOf(federationID string) bool {
 }
 
 // deleteWorkloadFederation deletes a federation in a folder that is being deleted.
-func (w *cascade) deleteWorkloadFederation(r Resource) (gone bool, err error) {
+func (cs *cascade) deleteWorkloadFederation(r Resource) (gone bool, err error) {
 	var f WorkloadFederation
-	if found, err := w.c.load(workloadFederationKey(r.ID), &f); err != nil {
+	if found, err := cs.c.load(workloadFederationKey(r.ID), &f); err != nil {
 		return false, err
 	} else if found {
-		w.c.drop(workloadFederationKey(r.ID))
-		w.c.releaseName(Resource{FolderKind, f.FolderID}, WorkloadFederationKind, f.Name)
+		cs.c.drop(workloadFederationKey(r.ID))
+		cs.c.releaseName(Resource{FolderKind, f.FolderID}, WorkloadFederationKind, f.Name)
 	}
-	w.c.recheckLater(r, Subject{})
-	return w.removeAll(r, Subject{}), nil
+	cs.c.recheckLater(r, Subject{})
+	return cs.removeAll(r, Subject{}), nil
 }

@@ -60,7 +60,9 @@ func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView,
 
 		workload, err := s.workloadOf(ctx, v, &f, idToken)
 		if err == nil {
-			i := slices.IndexFunc(all, func(k *FederatedCredential) bool { return k.FederationID == f.ID && k.Workload == workload })
+			i := slices.IndexFunc(all, func(federated *FederatedCredential) bool {
+				return federated.FederationID == f.ID && federated.Workload == workload
+			})
 			if i >= 0 {
 				return all[i], nil
 			}

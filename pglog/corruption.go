@@ -22,34 +22,34 @@ type corruptTenants struct {
 	heads map[string]head
 }
 
-func (d *corruptTenants) add(h head) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if _, isKnown := d.heads[h.tenant]; isKnown || len(d.heads) < maxCorrupt {
-		d.heads[h.tenant] = h
-		d.updateAlarm()
+func (c *corruptTenants) add(h head) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, isKnown := c.heads[h.tenant]; isKnown || len(c.heads) < maxCorrupt {
+		c.heads[h.tenant] = h
+		c.updateAlarm()
 	}
 }
 
-func (d *corruptTenants) remove(tenant string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if _, isKnown := d.heads[tenant]; isKnown {
-		delete(d.heads, tenant)
-		d.updateAlarm()
+func (c *corruptTenants) remove(tenant string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, isKnown := c.heads[tenant]; isKnown {
+		delete(c.heads, tenant)
+		c.updateAlarm()
 	}
 }
 
-func (d *corruptTenants) list() []head {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return slices.Collect(maps.Values(d.heads))
+func (c *corruptTenants) list() []head {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Collect(maps.Values(c.heads))
 }
 
-// updateAlarm raises or clears the alarm. The caller must hold d.mu.
-func (d *corruptTenants) updateAlarm() {
-	d.alarms.Set(commitlog.AlarmTenantCorrupt, len(d.heads) > 0,
-		fmt.Sprintf("The data of the tenants %q cannot be read. See the node's log.", slices.Sorted(maps.Keys(d.heads))))
+// updateAlarm raises or clears the alarm. The caller must hold c.mu.
+func (c *corruptTenants) updateAlarm() {
+	c.alarms.Set(commitlog.AlarmTenantCorrupt, len(c.heads) > 0,
+		fmt.Sprintf("The data of the tenants %q cannot be read. See the node's log.", slices.Sorted(maps.Keys(c.heads))))
 }
 
 // forgetDeletedCorruption clears the corruption alarm for tenants that have since been deleted.

@@ -28,36 +28,36 @@ func (r *Replica) Check(ctx context.Context, check client.Check) (bool, error) {
 }
 
 // Decide is like [Replica.Check], but returns the full decision. See [client.Client.Decide].
-func (r *Replica) Decide(ctx context.Context, q client.Check) (client.CheckResult, error) {
-	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
-	d, consistency, why := r.route(q.Tenant, q.Consistency)
-	if why == local && !r.covered.Has(q.Object.Type, q.Permission) {
+func (r *Replica) Decide(ctx context.Context, check client.Check) (client.CheckResult, error) {
+	check.Tenant = cmp.Or(check.Tenant, r.config.Tenant)
+	d, consistency, why := r.route(check.Tenant, check.Consistency)
+	if why == local && !r.covered.Has(check.Object.Type, check.Permission) {
 		why = notCovered
 	}
 	if why == local {
-		if a, ok := d.check(ctx, &q, consistency); ok {
+		if a, ok := d.check(ctx, &check, consistency); ok {
 			r.counts.local.add()
 			return a, nil
 		}
 		why = undecided
 	}
-	return queryCluster(ctx, r, why, q.Tenant, q.Consistency, func(consistency client.Consistency) (client.CheckResult, error) {
-		q.Consistency = consistency
-		return r.client.Decide(ctx, q)
+	return queryCluster(ctx, r, why, check.Tenant, check.Consistency, func(consistency client.Consistency) (client.CheckResult, error) {
+		check.Consistency = consistency
+		return r.client.Decide(ctx, check)
 	})
 }
 
-// check evaluates q locally, and reports whether that succeeded. If not, the caller sends q to the cluster.
+// check evaluates a check locally, and reports whether that succeeded. If not, the caller sends it to the cluster.
 // Local errors are discarded, so that applications only ever see errors from a server.
-func (d dataset) check(ctx context.Context, q *client.Check, consistency authz.Consistency) (response client.CheckResult, ok bool) {
-	query, contextual, ok := queryOf(q.Object, q.Permission, q.Subject, q.Context, q.ContextualTuples)
+func (d dataset) check(ctx context.Context, check *client.Check, consistency authz.Consistency) (response client.CheckResult, ok bool) {
+	query, contextual, ok := queryOf(check.Object, check.Permission, check.Subject, check.Context, check.ContextualTuples)
 	if !ok {
 		return response, false
 	}
 	a, err := d.Reader.Check(ctx, authz.CheckRequest{
 		Query:               query,
 		Contextual:          contextual,
-		ContextualRelations: q.ContextualRelations,
+		ContextualRelations: check.ContextualRelations,
 		Consistency:         consistency,
 	})
 	if err != nil {

@@ -19,12 +19,12 @@ func Desugar(source string) (string, error) {
 		return "", err
 	}
 	s := Lower(parsed)
-	n := &renamer{schema: s, names: map[string]string{}, isTaken: map[string]bool{}}
+	rn := &renamer{schema: s, names: map[string]string{}, isTaken: map[string]bool{}}
 	// Reserve every name in the text, including arrow targets that no type declares. Reusing such a name
 	// would activate an arrow that has no effect today.
-	eachName(s, func(name *string) { n.isTaken[*name] = true })
-	eachName(s, n.rename)
-	if len(n.names) == 0 && !s.uses(flagChains) {
+	eachName(s, func(name *string) { rn.isTaken[*name] = true })
+	eachName(s, rn.rename)
+	if len(rn.names) == 0 && !s.uses(flagChains) {
 		return source, nil
 	}
 	s.removeUse(flagChains)
@@ -71,32 +71,32 @@ type renamer struct {
 	isTaken map[string]bool
 }
 
-func (n *renamer) rename(name *string) {
+func (rn *renamer) rename(name *string) {
 	isHelper := strings.Contains(*name, "->")
-	if !isHelper && !n.schema.isPrivateName(*name) {
+	if !isHelper && !rn.schema.isPrivateName(*name) {
 		return
 	}
-	if n.names[*name] == "" {
-		n.names[*name] = n.unused(*name, isHelper)
+	if rn.names[*name] == "" {
+		rn.names[*name] = rn.unused(*name, isHelper)
 	}
-	*name = n.names[*name]
+	*name = rn.names[*name]
 }
 
 // unused returns a new name based on the old one. The new name is not taken yet, and is valid in SpiceDB.
-func (n *renamer) unused(old string, isHelper bool) string {
+func (rn *renamer) unused(old string, isHelper bool) string {
 	const minLen, maxBase = 3, tuple.MaxNameLen - 8
 	words := strings.FieldsFunc(strings.ToLower(old), func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
 	base := strings.Join(words, "_")
 	_, isFlag := useFlags[base]
-	if len(base) < minLen || base[0] < 'a' || isFlag || slices.Contains(keywords, base) || (n.isTaken[base] && !isHelper) {
+	if len(base) < minLen || base[0] < 'a' || isFlag || slices.Contains(keywords, base) || (rn.isTaken[base] && !isHelper) {
 		base = "private_" + base
 	}
 	base = strings.TrimRight(base[:min(len(base), maxBase)], "_")
 	name := base
-	for i := 2; n.isTaken[name]; i++ {
+	for i := 2; rn.isTaken[name]; i++ {
 		name = base + "_" + strconv.Itoa(i)
 	}
-	n.isTaken[name] = true
+	rn.isTaken[name] = true
 	return name
 }
 

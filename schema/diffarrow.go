@@ -31,67 +31,67 @@ type arrowInliner struct {
 }
 
 func newArrowInliner(own, other *side) *arrowInliner {
-	x := &arrowInliner{side: own, other: other, inlined: map[member][]*Arrow{}, isInOther: map[member]bool{}, stepsLeft: maxInlineSteps}
+	in := &arrowInliner{side: own, other: other, inlined: map[member][]*Arrow{}, isInOther: map[member]bool{}, stepsLeft: maxInlineSteps}
 	for _, d := range other.schema.Definitions {
 		for _, r := range d.Relations {
 			for _, e := range operands(r.Rewrite) {
 				if a, isArrow := e.(*Arrow); isArrow {
-					x.isInOther[arrowMember(d.Name, a)] = true
+					in.isInOther[arrowMember(d.Name, a)] = true
 				}
 			}
 		}
 	}
-	return x
+	return in
 }
 
 // inline expands an arrow into an equivalent union of arrows. If the arrow appears in both schemas, it is
 // returned unchanged, because differ.arrow analyzes that case more precisely.
-func (x *arrowInliner) inline(typ string, a *Arrow) []*Arrow {
+func (in *arrowInliner) inline(typ string, a *Arrow) []*Arrow {
 	key := arrowMember(typ, a)
-	if a.All || x.isInOther[key] {
+	if a.All || in.isInOther[key] {
 		return []*Arrow{a}
 	}
-	if x.inlined[key] == nil {
-		x.targetsLeft = maxInlinedTargets
-		x.inlined[key] = x.appendInlined(nil, typ, a.Names())
-		if x.targetsLeft < 0 {
-			x.inlined[key] = []*Arrow{a}
+	if in.inlined[key] == nil {
+		in.targetsLeft = maxInlinedTargets
+		in.inlined[key] = in.appendInlined(nil, typ, a.Names())
+		if in.targetsLeft < 0 {
+			in.inlined[key] = []*Arrow{a}
 		}
 	}
-	return x.inlined[key]
+	return in.inlined[key]
 }
 
 // appendInlined inlines the arrow names[0]->names[1]->..., starting from the given type. It appends the
 // results to the slice and returns the extended slice.
-func (x *arrowInliner) appendInlined(arrows []*Arrow, typ string, names []string) []*Arrow {
-	x.targetsLeft--
-	if x.targetsLeft < 0 {
+func (in *arrowInliner) appendInlined(arrows []*Arrow, typ string, names []string) []*Arrow {
+	in.targetsLeft--
+	if in.targetsLeft < 0 {
 		return arrows
 	}
 	path, target := names[:len(names)-1], names[len(names)-1]
-	tails := x.operandsOf(x.typesAfter(typ, path), target)
+	tails := in.operandsOf(in.typesAfter(typ, path), target)
 	if tails == nil {
 		return append(arrows, NewArrow(names...))
 	}
 	for _, tail := range tails {
-		arrows = x.appendInlined(arrows, typ, slices.Concat(path, tail))
+		arrows = in.appendInlined(arrows, typ, slices.Concat(path, tail))
 	}
 	return arrows
 }
 
 // typesAfter returns the types that are reached by following the relations in path, starting from typ. It
 // returns nil once maxInlineSteps is exceeded.
-func (x *arrowInliner) typesAfter(typ string, path []string) []string {
+func (in *arrowInliner) typesAfter(typ string, path []string) []string {
 	types := []string{typ}
 	for _, name := range path {
 		next := map[string]bool{}
 		for _, from := range types {
-			tupleset := x.side.rels[from][name]
+			tupleset := in.side.rels[from][name]
 			if tupleset == nil {
 				continue
 			}
-			x.stepsLeft -= 1 + len(tupleset.Types)
-			if x.stepsLeft < 0 {
+			in.stepsLeft -= 1 + len(tupleset.Types)
+			if in.stepsLeft < 0 {
 				return nil
 			}
 			for _, t := range tupleset.Types {
@@ -105,16 +105,16 @@ func (x *arrowInliner) typesAfter(typ string, path []string) []string {
 
 // operandsOf returns the operands that can replace an arrow's target, each as a path of names. The
 // replacement must be the same for all the given types. If there is no such replacement, it returns nil.
-func (x *arrowInliner) operandsOf(types []string, target string) (tails [][]string) {
+func (in *arrowInliner) operandsOf(types []string, target string) (tails [][]string) {
 	var lacking []string
 	for _, typ := range types {
-		r := x.side.rels[typ][target]
+		r := in.side.rels[typ][target]
 		if r == nil {
 			lacking = append(lacking, typ)
 			continue
 		}
 		own := unionOfPaths(r)
-		if own == nil || x.other.rels[typ][target] != nil || (tails != nil && !slices.EqualFunc(own, tails, slices.Equal)) {
+		if own == nil || in.other.rels[typ][target] != nil || (tails != nil && !slices.EqualFunc(own, tails, slices.Equal)) {
 			return nil
 		}
 		tails = own
@@ -122,7 +122,7 @@ func (x *arrowInliner) operandsOf(types []string, target string) (tails [][]stri
 	for _, typ := range lacking {
 		// This type lacks the target, so the arrow grants nothing through it. The replacement arrows must not
 		// grant anything either.
-		if slices.ContainsFunc(tails, func(tail []string) bool { return x.side.rels[typ][tail[0]] != nil }) {
+		if slices.ContainsFunc(tails, func(tail []string) bool { return in.side.rels[typ][tail[0]] != nil }) {
 			return nil
 		}
 	}

@@ -31,39 +31,39 @@ var (
 )
 
 // describe returns the sentences for the two expressions, or nil if their structures are too different.
-func (x *operandDiff) describe() []string {
-	oldBase, oldMinus := splitExclusions(x.oldExpr)
-	newBase, newMinus := splitExclusions(x.newExpr)
+func (d *operandDiff) describe() []string {
+	oldBase, oldMinus := splitExclusions(d.oldExpr)
+	newBase, newMinus := splitExclusions(d.newExpr)
 	if _, isNil := newBase.(*Nil); isNil {
 		return []string{"no subject has it any more"}
 	}
 	if _, isNil := oldBase.(*Nil); isNil {
-		return formatExprs(x.new.defs[x.typ], []Expr{x.newExpr}, "a subject that %s gains it; before, no subject had it")
+		return formatExprs(d.new.defs[d.typ], []Expr{d.newExpr}, "a subject that %s gains it; before, no subject had it")
 	}
 	if PrintExpr(oldBase) == PrintExpr(newBase) {
-		return x.describeOperands(oldMinus, newMinus, asExclusion)
+		return d.describeOperands(oldMinus, newMinus, asExclusion)
 	}
 	if removed, added, _ := diffExprs(oldMinus, newMinus); len(removed)+len(added) > 0 {
 		return nil
 	}
 	if _, _, kept := diffExprs(conjuncts(oldBase), conjuncts(newBase)); kept > 0 {
-		return x.describeOperands(conjuncts(oldBase), conjuncts(newBase), asRequirement)
+		return d.describeOperands(conjuncts(oldBase), conjuncts(newBase), asRequirement)
 	}
 	if _, _, kept := diffExprs(alternatives(oldBase), alternatives(newBase)); kept > 0 {
 		role := asAlternative
 		if len(newMinus) > 0 {
 			role.addedFormat += " unless it is excluded"
 		}
-		return x.describeOperands(alternatives(oldBase), alternatives(newBase), role)
+		return d.describeOperands(alternatives(oldBase), alternatives(newBase), role)
 	}
 	return nil
 }
 
 // describeOperands describes the difference between the old and the new operands of one operator.
-func (x *operandDiff) describeOperands(old, new []Expr, role operandRole) []string {
+func (d *operandDiff) describeOperands(old, new []Expr, role operandRole) []string {
 	removed, added, _ := diffExprs(old, new)
-	if x.areIndependent(removed, x.newExpr) && x.areIndependent(added, x.oldExpr) {
-		return slices.Concat(formatExprs(x.new.defs[x.typ], added, role.addedFormat), formatExprs(x.old.defs[x.typ], removed, role.removedFormat))
+	if d.areIndependent(removed, d.newExpr) && d.areIndependent(added, d.oldExpr) {
+		return slices.Concat(formatExprs(d.new.defs[d.typ], added, role.addedFormat), formatExprs(d.old.defs[d.typ], removed, role.removedFormat))
 	}
 	switch {
 	case len(added) == 0:
@@ -88,11 +88,11 @@ func (r operandRole) quote(operands []Expr) string {
 
 // areIndependent reports whether the expressions in the list provably have no relation or permission in
 // common with b. It considers only names on the same object.
-func (x *operandDiff) areIndependent(a []Expr, b Expr) bool {
+func (d *operandDiff) areIndependent(a []Expr, b Expr) bool {
 	if len(a) == 0 {
 		return true
 	}
-	inA, inB := x.namesIn(a), x.namesIn([]Expr{b})
+	inA, inB := d.namesIn(a), d.namesIn([]Expr{b})
 	for name := range inA {
 		if inB[name] {
 			return false
@@ -109,7 +109,7 @@ const maxNamedParts = 2000
 //
 // It returns nil if there are too many names. It also returns nil if it finds the operand "nil", which may
 // cancel the effect of other operands.
-func (x *operandDiff) namesIn(exprs []Expr) map[string]bool {
+func (d *operandDiff) namesIn(exprs []Expr) map[string]bool {
 	names := map[string]bool{}
 	queue := slices.Clone(exprs)
 	for i := 0; i < len(queue); i++ {
@@ -118,8 +118,8 @@ func (x *operandDiff) namesIn(exprs []Expr) map[string]bool {
 		}
 		switch e := queue[i].(type) {
 		case *Ref:
-			for _, s := range []*side{x.old, x.new} {
-				if r := s.relation(member{x.typ, e.Name}); r != nil && !names[e.Name] {
+			for _, s := range []*side{d.old, d.new} {
+				if r := s.relation(member{d.typ, e.Name}); r != nil && !names[e.Name] {
 					queue = append(queue, r.Rewrite)
 				}
 			}

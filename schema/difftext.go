@@ -145,8 +145,8 @@ func (d *differ) exprSentences(m member, old, new Expr, same bool) []string {
 	if same {
 		return []string{"is written differently but allows and denies the same subjects; only errors and missing context may be reported differently"}
 	}
-	x := &operandDiff{differ: d, typ: m.typ, oldExpr: old, newExpr: new}
-	if out := x.describe(); len(out) > 0 {
+	od := &operandDiff{differ: d, typ: m.typ, oldExpr: old, newExpr: new}
+	if out := od.describe(); len(out) > 0 {
 		return out
 	}
 	now := d.new.defs[m.typ].describeSubjects(new)

@@ -84,24 +84,24 @@ func (s *Schema) Stats() Stats {
 
 func commentBytes(lines []string) int64 { return int64(cap(lines)) * int64(unsafe.Sizeof("")) }
 
-// addTree adds the memory of the syntax tree of d to p.TreeBytes. Relations that d includes from a partial
+// addTree adds the memory of the syntax tree of d to s.TreeBytes. Relations that d includes from a partial
 // are not counted, because they are shared.
-func (p *Stats) addTree(d *Definition) {
+func (s *Stats) addTree(d *Definition) {
 	const definitionBytes, memberBytes, relationBytes, termBytes = 200, 80, 144, 80
-	p.TreeBytes += definitionBytes + commentBytes(d.Doc) + commentBytes(d.Trailing) + int64(cap(d.Relations))*int64(unsafe.Sizeof(&Relation{}))
+	s.TreeBytes += definitionBytes + commentBytes(d.Doc) + commentBytes(d.Trailing) + int64(cap(d.Relations))*int64(unsafe.Sizeof(&Relation{}))
 	for _, m := range d.sourceMembers() {
 		r := m.Relation
 		if r == nil {
-			p.TreeBytes += memberBytes + commentBytes(m.Spread.Doc)
+			s.TreeBytes += memberBytes + commentBytes(m.Spread.Doc)
 			continue
 		}
-		p.TreeBytes += relationBytes + commentBytes(r.Doc) + int64(exprSize(r.Rewrite)+len(r.TypeAnnotation))*termBytes
-		p.TreeBytes += int64(cap(r.Types)) * int64(unsafe.Sizeof(TypeRestriction{}))
+		s.TreeBytes += relationBytes + commentBytes(r.Doc) + int64(exprSize(r.Rewrite)+len(r.TypeAnnotation))*termBytes
+		s.TreeBytes += int64(cap(r.Types)) * int64(unsafe.Sizeof(TypeRestriction{}))
 	}
 }
 
 // addDefinition counts the relations of d and their parts.
-func (p *Stats) addDefinition(d *Definition) {
+func (s *Stats) addDefinition(d *Definition) {
 	typesOf := make(map[string]int64, len(d.Relations))
 	for _, r := range d.Relations {
 		typesOf[r.Name] += int64(len(r.Types))
@@ -110,18 +110,18 @@ func (p *Stats) addDefinition(d *Definition) {
 	arrows := map[[2]string]bool{}
 	var addExpr func(r *Relation, e Expr)
 	addExpr = func(r *Relation, e Expr) {
-		p.Terms++
+		s.Terms++
 		switch e := e.(type) {
 		case *This:
-			p.Uses += int64(len(r.Types))
+			s.Uses += int64(len(r.Types))
 		case *Ref:
-			p.Uses += typesOf[e.Name]
+			s.Uses += typesOf[e.Name]
 		case *Arrow:
-			p.Uses += typesOf[e.Tupleset]
+			s.Uses += typesOf[e.Tupleset]
 			if key := [2]string{e.Tupleset, e.Target}; !arrows[key] {
 				arrows[key] = true
-				p.Hops += 1 + typesOf[e.Tupleset]
-				p.NameBytes += int64(len(e.Tupleset) + len(e.Target))
+				s.Hops += 1 + typesOf[e.Tupleset]
+				s.NameBytes += int64(len(e.Tupleset) + len(e.Target))
 			}
 		}
 		for _, child := range Children(e) {
@@ -129,11 +129,11 @@ func (p *Stats) addDefinition(d *Definition) {
 		}
 	}
 
-	p.NameBytes += int64(len(d.Name))
+	s.NameBytes += int64(len(d.Name))
 	for _, r := range d.Relations {
-		p.Relations++
-		p.Types += int64(len(r.Types))
-		p.NameBytes += int64(len(r.Name))
+		s.Relations++
+		s.Types += int64(len(r.Types))
+		s.NameBytes += int64(len(r.Name))
 		addExpr(r, r.Expr())
 	}
 }

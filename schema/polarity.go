@@ -94,13 +94,13 @@ func newDependencies(pacer *pace.Pacer, s *Schema) *Dependencies {
 			byName[r.Name] = r
 		}
 		for _, r := range def.Relations {
-			n := vertex{member: member{def.Name, r.Name}}
-			d.addExpr(pacer, n, byName, r.Expr(), Grants)
+			v := vertex{member: member{def.Name, r.Name}}
+			d.addExpr(pacer, v, byName, r.Expr(), Grants)
 			if r.Rewrite == nil {
-				relations = append(relations, n)
+				relations = append(relations, v)
 			} else if !r.IsHelper() {
-				permissions[n] = Grants
-				d.checked = append(d.checked, n)
+				permissions[v] = Grants
+				d.checked = append(d.checked, v)
 			}
 		}
 	}
@@ -133,7 +133,7 @@ func (d *Dependencies) classify(pacer *pace.Pacer, permissions map[vertex]Polari
 	excluding = propagate(pacer, d.usedBy, excluding)
 	// Do not treat a permission as a form of access if it is really a ban, such as "blocked = banned +
 	// org->banned". A ban is subtracted by other permissions, and subtracts nothing itself.
-	maps.DeleteFunc(permissions, func(n vertex, _ Polarity) bool { return d.polarity[n] != Grants && excluding[n] == 0 })
+	maps.DeleteFunc(permissions, func(v vertex, _ Polarity) bool { return d.polarity[v] != Grants && excluding[v] == 0 })
 	maps.Copy(d.polarity, propagate(pacer, d.uses, permissions))
 	// A relation that is only ever subtracted stays a ban, even if a double negation lets it grant
 	// something. For example, "banned" stays a ban in "view = viewer - banned; request = member - view".
@@ -150,29 +150,29 @@ func (d *Dependencies) add(from, to vertex, p Polarity) {
 	d.usedBy[to] = append(d.usedBy[to], dependency{from, p})
 }
 
-// addExpr records that n depends on e with polarity p. The map holds the relations and permissions in n's
+// addExpr records that v depends on e with polarity p. The map holds the relations and permissions in v's
 // type.
-func (d *Dependencies) addExpr(pacer *pace.Pacer, n vertex, relations map[string]*Relation, e Expr, p Polarity) {
+func (d *Dependencies) addExpr(pacer *pace.Pacer, v vertex, relations map[string]*Relation, e Expr, p Polarity) {
 	pacer.Step(1)
 	switch e := e.(type) {
 	case *Nil:
 		// The expression depends on nothing.
 	case *Self:
-		d.add(n, selfVertex, p)
+		d.add(v, selfVertex, p)
 	case *This:
-		d.add(n, vertex{member: n.member, isStored: true}, p)
-		for _, t := range relations[n.name].Types {
+		d.add(v, vertex{member: v.member, isStored: true}, p)
+		for _, t := range relations[v.name].Types {
 			pacer.Step(1)
 			if t.Relation != "" {
-				d.add(n, vertex{member: member{t.Type, t.Relation}}, p)
+				d.add(v, vertex{member: member{t.Type, t.Relation}}, p)
 			}
 		}
 	case *Ref:
-		d.add(n, vertex{member: member{n.typ, e.Name}}, p)
+		d.add(v, vertex{member: member{v.typ, e.Name}}, p)
 	case *Arrow:
 		// Equal arrows of a definition share one vertex, whose edges are added only once.
-		arrow := vertex{member: arrowMember(n.typ, e)}
-		d.add(n, arrow, p)
+		arrow := vertex{member: arrowMember(v.typ, e)}
+		d.add(v, arrow, p)
 		if len(d.uses[arrow]) > 0 {
 			return
 		}
@@ -182,17 +182,17 @@ func (d *Dependencies) addExpr(pacer *pace.Pacer, n vertex, relations map[string
 		if e.All {
 			tuples = Mixed
 		}
-		d.add(arrow, vertex{member: member{n.typ, e.Tupleset}, isStored: true}, tuples)
+		d.add(arrow, vertex{member: member{v.typ, e.Tupleset}, isStored: true}, tuples)
 		for _, t := range relations[e.Tupleset].Types {
 			pacer.Step(1)
 			d.add(arrow, vertex{member: member{t.Type, e.Target}}, Grants)
 		}
 	case *Exclusion:
-		d.addExpr(pacer, n, relations, e.Base, p)
-		d.addExpr(pacer, n, relations, e.Subtract, p.times(Denies))
+		d.addExpr(pacer, v, relations, e.Base, p)
+		d.addExpr(pacer, v, relations, e.Subtract, p.times(Denies))
 	case *Union, *Intersection:
 		for _, child := range Children(e) {
-			d.addExpr(pacer, n, relations, child, p)
+			d.addExpr(pacer, v, relations, child, p)
 		}
 	default:
 		panic("schema: NewDependencies does not handle an expression")

@@ -243,25 +243,25 @@ func lowerLimit(a, b *authz.RateLimit) *authz.RateLimit {
 }
 
 // formatPrivileges formats privileges in the syntax of the keys file, such as "scopes=check tenants=shop".
-func formatPrivileges(r *authz.Privileges) string {
-	if r == nil {
+func formatPrivileges(p *authz.Privileges) string {
+	if p == nil {
 		return "no restrictions"
 	}
-	text := "scopes=" + strings.Join(r.Scopes.Names(), ",")
-	if r.Scopes == authz.AllScopes {
+	text := "scopes=" + strings.Join(p.Scopes.Names(), ",")
+	if p.Scopes == authz.AllScopes {
 		text = "scopes=all"
 	}
-	if r.Tenants != nil {
-		text += " tenants=" + strings.Join(r.Tenants, ",")
+	if p.Tenants != nil {
+		text += " tenants=" + strings.Join(p.Tenants, ",")
 	}
-	if r.MaxTenants > 0 {
-		text += fmt.Sprint(" max-tenants=", r.MaxTenants)
+	if p.MaxTenants > 0 {
+		text += fmt.Sprint(" max-tenants=", p.MaxTenants)
 	}
-	if !r.Expires.IsZero() {
-		text += " expires-at=" + r.Expires.UTC().Format(time.RFC3339Nano)
+	if !p.Expires.IsZero() {
+		text += " expires-at=" + p.Expires.UTC().Format(time.RFC3339Nano)
 	}
-	if r.Rate != nil {
-		text += fmt.Sprint(" rate-limit=", r.Rate.PerSecond())
+	if p.Rate != nil {
+		text += fmt.Sprint(" rate-limit=", p.Rate.PerSecond())
 	}
 	return text
 }

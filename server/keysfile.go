@@ -150,8 +150,8 @@ func unescapeName(word string) string {
 	return strings.NewReplacer("%25", "%", "%20", " ", "%23", "#").Replace(word)
 }
 
-// parseKey parses the name and hash from a key's line, and returns a callerLine with the privileges r.
-func parseKey(name, hash string, r *authz.Privileges) (callerLine, error) {
+// parseKey parses the name and hash from a key's line, and returns a callerLine with the privileges p.
+func parseKey(name, hash string, p *authz.Privileges) (callerLine, error) {
 	if err := checkKeyName(name); err != nil {
 		return callerLine{}, err
 	}
@@ -159,22 +159,22 @@ func parseKey(name, hash string, r *authz.Privileges) (callerLine, error) {
 	if err != nil || len(sum) != sha256.Size {
 		return callerLine{}, errors.New(`the second word is not a SHA-256 hash in hexadecimal; expected NAME HASH, as "pemba key create NAME" prints it`)
 	}
-	return callerLine{kind: guard.CredentialKey, name: name, hash: [sha256.Size]byte(sum), privileges: r}, nil
+	return callerLine{kind: guard.CredentialKey, name: name, hash: [sha256.Size]byte(sum), privileges: p}, nil
 }
 
-// parseCertificate returns a callerLine that grants the privileges r to the named certificate.
-func (f *keysFile) parseCertificate(name string, r *authz.Privileges) (callerLine, error) {
+// parseCertificate returns a callerLine that grants the privileges p to the named certificate.
+func (f *keysFile) parseCertificate(name string, p *authz.Privileges) (callerLine, error) {
 	switch {
 	case !f.hasClientCA:
 		return callerLine{}, errors.New("cert: requires --tls-client-ca")
 	case name == "":
 		return callerLine{}, errors.New("expected cert:NAME, with the first URI or DNS name of the certificate, or else its common name")
 	}
-	return callerLine{kind: guard.CredentialCertificate, name: name, privileges: r}, nil
+	return callerLine{kind: guard.CredentialCertificate, name: name, privileges: p}, nil
 }
 
-// parseClaim parses the CLAIM=VALUE part of an ID token line, and returns a callerLine with the privileges r.
-func (f *keysFile) parseClaim(text string, r *authz.Privileges) (callerLine, error) {
+// parseClaim parses the CLAIM=VALUE part of an ID token line, and returns a callerLine with the privileges p.
+func (f *keysFile) parseClaim(text string, p *authz.Privileges) (callerLine, error) {
 	claim, value, _ := strings.Cut(text, "=")
 	switch {
 	case !f.hasIssuer:
@@ -182,7 +182,7 @@ func (f *keysFile) parseClaim(text string, r *authz.Privileges) (callerLine, err
 	case claim == "" || value == "":
 		return callerLine{}, errors.New("expected oidc:CLAIM=VALUE, for example oidc:groups=platform")
 	}
-	return callerLine{kind: guard.CredentialIDToken, name: claim, value: value, privileges: r}, nil
+	return callerLine{kind: guard.CredentialIDToken, name: claim, value: value, privileges: p}, nil
 }
 
 // parsePrivileges parses restrictions of the form NAME=VALUE. Each restriction removes privileges from an
@@ -192,7 +192,7 @@ func parsePrivileges(restrictions []string) (*authz.Privileges, error) {
 		return nil, nil
 	}
 
-	r := &authz.Privileges{Scopes: authz.AllScopes}
+	p := &authz.Privileges{Scopes: authz.AllScopes}
 	seen := map[string]bool{}
 	for _, word := range restrictions {
 		name, value, hasValue := strings.Cut(word, "=")
@@ -205,52 +205,52 @@ func parsePrivileges(restrictions []string) (*authz.Privileges, error) {
 		}
 		seen[name] = true
 
-		if err := parseRestriction(r, name, value); err != nil {
+		if err := parseRestriction(p, name, value); err != nil {
 			return nil, fmt.Errorf("%q: %w", word, err)
 		}
 	}
-	if r.Tenants == nil {
-		return r, nil
+	if p.Tenants == nil {
+		return p, nil
 	}
 
 	// A caller that is limited to some tenants cannot have cluster-wide scopes. Listing such a scope
 	// explicitly is an error. With "scopes=all", these scopes are silently dropped.
-	if conflicting := r.Scopes & authz.ClusterScopes; conflicting != 0 && r.Scopes != authz.AllScopes {
+	if conflicting := p.Scopes & authz.ClusterScopes; conflicting != 0 && p.Scopes != authz.AllScopes {
 		return nil, fmt.Errorf("scopes=%s concerns all tenants and is not possible with tenants=", strings.Join(conflicting.Names(), ","))
 	}
-	r.Scopes &^= authz.ClusterScopes
-	return r, nil
+	p.Scopes &^= authz.ClusterScopes
+	return p, nil
 }
 
 const knownRestrictions = "expected scopes=, tenants=, max-tenants=, expires-at= or rate-limit="
 
-// parseRestriction applies the restriction name=value to r.
-func parseRestriction(r *authz.Privileges, name, value string) (err error) {
+// parseRestriction applies the restriction name=value to p.
+func parseRestriction(p *authz.Privileges, name, value string) (err error) {
 	switch name {
 	case "scopes":
-		r.Scopes, err = parseScopes(value)
+		p.Scopes, err = parseScopes(value)
 	case "tenants":
 		for _, pattern := range strings.Split(value, ",") {
 			if !authz.ValidTenantPattern(pattern) {
 				return fmt.Errorf("%q is neither the name of a tenant nor PREFIX*", pattern)
 			}
-			r.Tenants = append(r.Tenants, pattern)
+			p.Tenants = append(p.Tenants, pattern)
 		}
 	case "max-tenants":
-		r.MaxTenants, err = strconv.Atoi(value)
-		if err != nil || r.MaxTenants < 1 {
+		p.MaxTenants, err = strconv.Atoi(value)
+		if err != nil || p.MaxTenants < 1 {
 			return errors.New("expected a number of at least 1")
 		}
 	case "expires-at":
-		r.Expires, err = time.Parse(time.DateOnly, value)
+		p.Expires, err = time.Parse(time.DateOnly, value)
 		if err != nil {
-			r.Expires, err = time.Parse(time.RFC3339, value)
+			p.Expires, err = time.Parse(time.RFC3339, value)
 		}
 		if err != nil {
 			return errors.New("expected a date such as 2027-01-31, or a time such as 2027-01-31T18:00:00Z")
 		}
 	case "rate-limit":
-		r.Rate, err = parseLimit(value)
+		p.Rate, err = parseLimit(value)
 	default:
 		return errors.New("unknown restriction; " + knownRestrictions)
 	}

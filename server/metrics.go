@@ -218,15 +218,15 @@ func (w metricWriter) foreignTokens(rejected, latest uint64) {
 }
 
 // node sends the state of the node and of its memory.
-func (w metricWriter) node(s commitlog.Health, isServing bool, version string) {
-	w.gauge("pemba_info", "Information about the node; always 1.", 1, "node_id", s.NodeID, "cluster_id", s.ClusterID, "version", version)
+func (w metricWriter) node(health commitlog.Health, isServing bool, version string) {
+	w.gauge("pemba_info", "Information about the node; always 1.", 1, "node_id", health.NodeID, "cluster_id", health.ClusterID, "version", version)
 	w.gauge("pemba_ready", "1 if the node can serve requests.", boolValue(isServing))
-	w.gauge("pemba_audit_gaps", "Gaps in the node's audit trail.", float64(s.AuditGaps))
-	w.gauge("pemba_memory_used_bytes", "Memory that counts toward the limit.", float64(s.Memory.Used))
-	w.gauge("pemba_memory_limit_bytes", "The node's memory limit.", float64(s.Memory.Limit))
+	w.gauge("pemba_audit_gaps", "Gaps in the node's audit trail.", float64(health.AuditGaps))
+	w.gauge("pemba_memory_used_bytes", "Memory that counts toward the limit.", float64(health.Memory.Used))
+	w.gauge("pemba_memory_limit_bytes", "The node's memory limit.", float64(health.Memory.Limit))
 	for _, kind := range commitlog.AlarmKinds() {
 		w.counter("pemba_alarms_raised_total", "Alarms raised, including those that cleared between scrapes.",
-			s.AlarmsRaised[kind.Cause], "cause", string(kind.Cause))
+			health.AlarmsRaised[kind.Cause], "cause", string(kind.Cause))
 	}
 }
 

@@ -50,22 +50,22 @@ func loadNodeTLS(log *slog.Logger, c *ClusterConfig) (*reloader[nodeTLS], error)
 }
 
 // nodeTLSConfig returns the client and server configurations for connections between nodes. Each
-// handshake uses the files that f loaded last. Both sides require a certificate and check its name
+// handshake uses the files that r loaded last. Both sides require a certificate and check its name
 // against the list of node names, not against the peer's address.
-func nodeTLSConfig(f *reloader[nodeTLS]) *cluster.NodeTLS {
+func nodeTLSConfig(r *reloader[nodeTLS]) *cluster.NodeTLS {
 	return &cluster.NodeTLS{
 		Server: &tls.Config{
 			MinVersion:       tls.VersionTLS13,
 			ClientAuth:       tls.RequireAnyClientCert,
-			GetCertificate:   func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &f.current().pair, nil },
-			VerifyConnection: func(s tls.ConnectionState) error { return f.current().verify(s, x509.ExtKeyUsageClientAuth) },
+			GetCertificate:   func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &r.current().pair, nil },
+			VerifyConnection: func(s tls.ConnectionState) error { return r.current().verify(s, x509.ExtKeyUsageClientAuth) },
 		},
 		Client: &tls.Config{
 			MinVersion: tls.VersionTLS13,
 			// VerifyConnection replaces the standard verification.
 			InsecureSkipVerify:   true,
-			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &f.current().pair, nil },
-			VerifyConnection:     func(s tls.ConnectionState) error { return f.current().verify(s, x509.ExtKeyUsageServerAuth) },
+			GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &r.current().pair, nil },
+			VerifyConnection:     func(s tls.ConnectionState) error { return r.current().verify(s, x509.ExtKeyUsageServerAuth) },
 		},
 	}
 }

@@ -29,9 +29,9 @@ type problemFinder struct {
 }
 
 // problems implements native.Config.Problems.
-func (j *problemFinder) problems(ctx context.Context, nodes []commitlog.NodeStatus) []commitlog.Problem {
-	own := j.node.Health().NodeStatus()
-	isServing := j.service.Serving()
+func (f *problemFinder) problems(ctx context.Context, nodes []commitlog.NodeStatus) []commitlog.Problem {
+	own := f.node.Health().NodeStatus()
+	isServing := f.service.Serving()
 	var others []commitlog.Problem
 	for _, n := range nodes {
 		if n.ID == own.ID {
@@ -40,26 +40,26 @@ func (j *problemFinder) problems(ctx context.Context, nodes []commitlog.NodeStat
 			others = append(others, n.Problems(n.LastContact > authz.DefaultMaxStaleness)...)
 		}
 	}
-	list := slices.Concat(j.ownProblems(own, isServing), others, keyProblems(nodes))
+	list := slices.Concat(f.ownProblems(own, isServing), others, keyProblems(nodes))
 	list = slices.DeleteFunc(list, func(p commitlog.Problem) bool { return p.Tenant != "" && !authz.PrivilegesOf(ctx).MayUse(p.Tenant) })
 	// Skip these checks on a stale node, where every backup and sync would look overdue.
 	if isServing {
-		list = append(list, j.backupProblems()...)
+		list = append(list, f.backupProblems()...)
 	}
 	if isServing && nodes != nil {
-		list = append(list, j.tenantProblems(ctx)...)
+		list = append(list, f.tenantProblems(ctx)...)
 	}
 	return list
 }
 
 // ownProblems returns this node's problems, based on its status and on what its backend reports.
-func (j *problemFinder) ownProblems(own commitlog.NodeStatus, isServing bool) []commitlog.Problem {
+func (f *problemFinder) ownProblems(own commitlog.NodeStatus, isServing bool) []commitlog.Problem {
 	list := own.Problems(!isServing)
 	isCatchingUp := func(p commitlog.Problem) bool { return p.Cause == commitlog.ProblemCatchingUp }
-	if i, err := slices.IndexFunc(list, isCatchingUp), j.node.JoinError(); i >= 0 && err != nil {
+	if i, err := slices.IndexFunc(list, isCatchingUp), f.node.JoinError(); i >= 0 && err != nil {
 		list[i].Detail = fmt.Sprintf("The node is waiting for its cluster: %v.", err)
 	}
-	return append(list, j.node.problems()...)
+	return append(list, f.node.problems()...)
 }
 
 // stoppingCauses lists the problem causes that can keep a node from serving requests.
@@ -71,12 +71,12 @@ var stoppingCauses = []commitlog.Cause{
 
 // whyNotReady returns one line for each problem that keeps this node from serving requests, or "" if it is
 // serving.
-func (j *problemFinder) whyNotReady() string {
-	if j.service.Serving() {
+func (f *problemFinder) whyNotReady() string {
+	if f.service.Serving() {
 		return ""
 	}
 	var lines []string
-	for _, p := range j.ownProblems(j.node.Health().NodeStatus(), false) {
+	for _, p := range f.ownProblems(f.node.Health().NodeStatus(), false) {
 		if slices.Contains(stoppingCauses, p.Cause) {
 			lines = append(lines, fmt.Sprintf("%s: %s", p.Cause, p.Detail))
 		}
@@ -117,11 +117,11 @@ func keyProblems(nodes []commitlog.NodeStatus) []commitlog.Problem {
 
 // backupProblems reports scheduled backups that have failed or are overdue. It returns nil if this node has
 // no backup schedule.
-func (j *problemFinder) backupProblems() (list []commitlog.Problem) {
-	if j.backup.To == "" {
+func (f *problemFinder) backupProblems() (list []commitlog.Problem) {
+	if f.backup.To == "" {
 		return nil
 	}
-	state := backup.ParseState(j.node.BackupRecord())
+	state := backup.ParseState(f.node.BackupRecord())
 	if state.IsFailing() {
 		list = append(list, commitlog.NewProblem(commitlog.ProblemBackupFailed, "",
 			"The last scheduled backup has failed. See the log of the node that ran it."))
@@ -132,7 +132,7 @@ func (j *problemFinder) backupProblems() (list []commitlog.Problem) {
 		since = state.FirstAttempt
 		format = "No scheduled backup has succeeded since the first attempt, %v ago."
 	}
-	if age := j.node.Clock().Now().Sub(since); !since.IsZero() && age > 2*j.backup.Interval {
+	if age := f.node.Clock().Now().Sub(since); !since.IsZero() && age > 2*f.backup.Interval {
 		list = append(list, commitlog.NewProblem(commitlog.ProblemBackupOverdue, "", format, age.Round(time.Minute)))
 	}
 	return list
@@ -140,16 +140,16 @@ func (j *problemFinder) backupProblems() (list []commitlog.Problem) {
 
 // tenantProblems returns the problems of the tenants in this node's memory. It omits tenants that the caller
 // in ctx may not access.
-func (j *problemFinder) tenantProblems(ctx context.Context) (list []commitlog.Problem) {
+func (f *problemFinder) tenantProblems(ctx context.Context) (list []commitlog.Problem) {
 	add := func(cause commitlog.Cause, tenant, format string, args ...any) {
 		p := commitlog.NewProblem(cause, "", format, args...)
 		p.Tenant = tenant
 		list = append(list, p)
 	}
-	if fullest := j.node.Stats().Fullest; fullest.Share > largeTenant && authz.PrivilegesOf(ctx).MayUse(fullest.Tenant) {
+	if fullest := f.node.Stats().Fullest; fullest.Share > largeTenant && authz.PrivilegesOf(ctx).MayUse(fullest.Tenant) {
 		add(commitlog.ProblemTenantNearTupleLimit, fullest.Tenant, "The tenant %q has reached %.0f %% of the tuple version limit.", fullest.Tenant, 100*fullest.Share)
 	}
-	for _, s := range j.service.OldestSyncs(ctx) {
+	for _, s := range f.service.OldestSyncs(ctx) {
 		switch {
 		case s.IsLagging():
 			add(commitlog.ProblemSyncLagging, s.Tenant, "The sync %q of the tenant %q is late, so revocations may not reach pemba.", s.Name, s.Tenant)

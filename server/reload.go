@@ -88,8 +88,8 @@ type reloader[T any] struct {
 
 // newReloader reads and parses the files for the first time. Unlike a reload, it fails on any error.
 func newReloader[T any](log *slog.Logger, parse func([][]byte, *T) (*T, error), files ...string) (*reloader[T], error) {
-	f := &reloader[T]{files: files, parse: parse, log: log}
-	contents, err := f.read()
+	r := &reloader[T]{files: files, parse: parse, log: log}
+	contents, err := r.read()
 	if err != nil {
 		return nil, err
 	}
@@ -97,9 +97,9 @@ func newReloader[T any](log *slog.Logger, parse func([][]byte, *T) (*T, error), 
 	if err != nil {
 		return nil, err
 	}
-	f.seen = contents
-	f.value.Store(value)
-	return f, nil
+	r.seen = contents
+	r.value.Store(value)
+	return r, nil
 }
 
 // current returns the value that was loaded last.

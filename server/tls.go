@@ -72,24 +72,24 @@ func (s *tlsServer) checkAcceptsOwnCertificate() error {
 	return system.VerifyChain(certificates, s.config.ClientCAs, x509.ExtKeyUsageClientAuth)
 }
 
-// tlsConfig returns a configuration whose handshakes use the files that f loaded last. It returns
-// nil, meaning plaintext, if f is nil.
-func tlsConfig(f *reloader[tlsServer]) *tls.Config {
-	if f == nil {
+// tlsConfig returns a configuration whose handshakes use the files that r loaded last. It returns
+// nil, meaning plaintext, if r is nil.
+func tlsConfig(r *reloader[tlsServer]) *tls.Config {
+	if r == nil {
 		return nil
 	}
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS12,
 		NextProtos:         guard.Protocols,
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return f.current().config, nil },
+		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return r.current().config, nil },
 	}
 }
 
 // clientCAs returns a function that returns the current CAs for client certificates. It returns nil if
 // clients need no certificate.
-func clientCAs(f *reloader[tlsServer]) func() *x509.CertPool {
-	if f == nil || f.current().config.ClientCAs == nil {
+func clientCAs(r *reloader[tlsServer]) func() *x509.CertPool {
+	if r == nil || r.current().config.ClientCAs == nil {
 		return nil
 	}
-	return func() *x509.CertPool { return f.current().config.ClientCAs }
+	return func() *x509.CertPool { return r.current().config.ClientCAs }
 }

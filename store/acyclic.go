@@ -332,15 +332,15 @@ func (s *cycleSearch) from(object ObjectID) (found tuple.Tuple, isFound bool, er
 // objectBits is a bit set of object IDs.
 type objectBits []uint64
 
-func (s *objectBits) has(id ObjectID) bool {
-	return int(id/64) < len(*s) && (*s)[id/64]&(1<<(id%64)) != 0
+func (b *objectBits) has(id ObjectID) bool {
+	return int(id/64) < len(*b) && (*b)[id/64]&(1<<(id%64)) != 0
 }
 
-func (s *objectBits) add(id ObjectID) {
-	for int(id/64) >= len(*s) {
-		*s = append(*s, 0)
+func (b *objectBits) add(id ObjectID) {
+	for int(id/64) >= len(*b) {
+		*b = append(*b, 0)
 	}
-	(*s)[id/64] |= 1 << (id % 64)
+	(*b)[id/64] |= 1 << (id % 64)
 }
 
 // A liveHierarchy checks a command for cycles during Apply. Unlike Hierarchy, it works with object IDs and

@@ -306,13 +306,13 @@ func (b *builder) checkVersionChain(set []tupleSetEntry) error {
 // indexLongTupleSet creates the counters for a long tuple set, and returns a reference to them. If the set is
 // a forward set and too long to scan, its postings are also added to the pair index. The caller must hold
 // b.mu.
-func (b *builder) indexLongTupleSet(set []tupleSetEntry, r postings) (counters uint32) {
+func (b *builder) indexLongTupleSet(set []tupleSetEntry, p postings) (counters uint32) {
 	if set[0].key.dir() == forward && len(set) > maxScanned {
 		for i := range set {
 			b.g.addPair(set[i].posting.ref())
 		}
 	}
-	return b.g.addCounters(r)
+	return b.g.addCounters(p)
 }
 
 // buildBigTupleSet stores a tuple set that is too long for a page, and returns the tagged reference to store

@@ -80,21 +80,21 @@ func newCompaction(from *generation) *compaction {
 
 // step copies about n shapes, tuple versions, record versions and changes, and reports whether the copy
 // has caught up with the original.
-func (h *compaction) step(n int, horizon uint64) (done bool) {
-	log := &h.from.log.changes
-	for start := h.work; h.work-start < n; h.work++ {
+func (cp *compaction) step(n int, horizon uint64) (done bool) {
+	log := &cp.from.log.changes
+	for start := cp.work; cp.work-start < n; cp.work++ {
 		switch {
-		case h.shapes < h.from.shapes.len():
-			h.shapes++
-			s := h.from.shapes.at(h.shapes)
-			h.noteChanged(s.shape, s.changed.Load())
-		case h.versions.len() < h.from.versions.len():
-			h.copyVersion(horizon)
-		case h.records.len() < h.from.records.versions.len():
-			h.copyRecord(horizon)
-		case h.changes < log.first+uint64(log.n):
-			h.copyChange(log.at(int(h.changes - log.first)))
-			h.changes++
+		case cp.shapes < cp.from.shapes.len():
+			cp.shapes++
+			s := cp.from.shapes.at(cp.shapes)
+			cp.noteChanged(s.shape, s.changed.Load())
+		case cp.versions.len() < cp.from.versions.len():
+			cp.copyVersion(horizon)
+		case cp.records.len() < cp.from.records.versions.len():
+			cp.copyRecord(horizon)
+		case cp.changes < log.first+uint64(log.n):
+			cp.copyChange(log.at(int(cp.changes - log.first)))
+			cp.changes++
 		default:
 			return true
 		}
@@ -104,51 +104,51 @@ func (h *compaction) step(n int, horizon uint64) (done bool) {
 
 // noteChanged records in the new generation that a tuple with the given shape has changed at rev. The
 // writer must call it for every change, because the tuple's version may never be copied.
-func (h *compaction) noteChanged(shape ShapeID, rev uint64) {
-	storeMax(&h.to.internStat(shape).changed, rev)
+func (cp *compaction) noteChanged(shape ShapeID, rev uint64) {
+	storeMax(&cp.to.internStat(shape).changed, rev)
 }
 
 // finish completes the copy and returns it, so that it can replace the original. Call it after step
 // has returned true, before any further write.
-func (h *compaction) finish(horizon uint64) *generation {
-	to := h.to
+func (cp *compaction) finish(horizon uint64) *generation {
+	to := cp.to
 	to.floor = horizon
-	to.timeline.seconds = h.from.timeline.seconds.clone()
-	to.scanCredit = h.from.scanCredit
-	storeMax(&to.changed, h.from.changed.Load())
+	to.timeline.seconds = cp.from.timeline.seconds.clone()
+	to.scanCredit = cp.from.scanCredit
+	storeMax(&to.changed, cp.from.changed.Load())
 	to.trim(horizon)
 	return to
 }
 
 // copyVersion copies the next tuple version, unless it was deleted at or below the horizon.
-func (h *compaction) copyVersion(horizon uint64) {
-	ref, copied := h.versions.next()
-	defer h.versions.publish()
+func (cp *compaction) copyVersion(horizon uint64) {
+	ref, copied := cp.versions.next()
+	defer cp.versions.publish()
 
-	ver := h.from.versions.at(ref)
-	meta := h.from.meta(ver)
+	ver := cp.from.versions.at(ref)
+	meta := cp.from.meta(ver)
 
 	// Grow the object map before skipping a dead version. This spreads the growth over many steps, and keeps
 	// each step short.
-	for h.objects.len() < uint32(max(ver.object, ver.subject)) {
-		h.objects.next()
-		h.objects.publish()
+	for cp.objects.len() < uint32(max(ver.object, ver.subject)) {
+		cp.objects.next()
+		cp.objects.publish()
 	}
 	if hasEnded(meta, horizon) {
 		return
 	}
 
-	v := versionData{object: h.copyObject(ver.object), subject: h.copyObject(ver.subject), shape: ver.shape, expires: meta.expires}
-	caveat, context := h.from.caveat(meta.caveat)
-	v.caveat = h.to.internCaveat(caveat, context)
-	h.work += len(context) / bytesPerElement
-	if created := h.createdAt(ref); created > horizon {
+	v := versionData{object: cp.copyObject(ver.object), subject: cp.copyObject(ver.subject), shape: ver.shape, expires: meta.expires}
+	caveat, context := cp.from.caveat(meta.caveat)
+	v.caveat = cp.to.internCaveat(caveat, context)
+	cp.work += len(context) / bytesPerElement
+	if created := cp.createdAt(ref); created > horizon {
 		v.created = created
 	}
 
-	*copied = h.to.load(v, h.copiedOlder(&v, meta), meta.deleted.Load())
-	h.to.chargeVersion(*copied, h.from.owners.ownerOf(ref))
-	h.to.timeline.noteVersion(*copied, h.from.timeline.hourOf(ref))
+	*copied = cp.to.load(v, cp.copiedOlder(&v, meta), meta.deleted.Load())
+	cp.to.chargeVersion(*copied, cp.from.owners.ownerOf(ref))
+	cp.to.timeline.noteVersion(*copied, cp.from.timeline.hourOf(ref))
 }
 
 // copiedOlder finds the previous version of v's tuple in the new generation, and returns its reference, or 0
@@ -156,22 +156,22 @@ func (h *compaction) copyVersion(horizon uint64) {
 //
 // Translating meta.older would not be enough. If the horizon rises during a compaction, v's direct
 // predecessor may be dropped after an even older version has been copied.
-func (h *compaction) copiedOlder(v *versionData, meta *versionMeta) uint32 {
+func (cp *compaction) copiedOlder(v *versionData, meta *versionMeta) uint32 {
 	if meta.older == 0 {
 		return 0
 	}
-	return h.to.newest(v.object, v.shape, v.subject)
+	return cp.to.newest(v.object, v.shape, v.subject)
 }
 
 // createdAt returns the revision that created the tuple version ref, or 0 if that revision has been
 // trimmed from the change log. Calls must be in ascending order of ref.
-func (h *compaction) createdAt(ref uint32) uint64 {
-	creations := &h.from.log.creations
-	i := int(max(h.creation, creations.first) - creations.first)
+func (cp *compaction) createdAt(ref uint32) uint64 {
+	creations := &cp.from.log.creations
+	i := int(max(cp.creation, creations.first) - creations.first)
 	for i < creations.n && creations.at(i).first <= ref {
 		i++
 	}
-	h.creation = creations.first + uint64(i)
+	cp.creation = creations.first + uint64(i)
 	if i == 0 {
 		return 0
 	}
@@ -180,12 +180,12 @@ func (h *compaction) createdAt(ref uint32) uint64 {
 
 // copyObject returns the ID that obj has in the new generation. The first call for an object copies
 // its name.
-func (h *compaction) copyObject(obj ObjectID) ObjectID {
-	copied := h.objects.at(uint32(obj))
+func (cp *compaction) copyObject(obj ObjectID) ObjectID {
+	copied := cp.objects.at(uint32(obj))
 	if *copied == 0 {
-		typ, id := h.from.objectName(obj)
-		*copied = uint32(h.to.addObject(hashName(typ, id), typ, id))
-		h.work += len(id) / bytesPerElement
+		typ, id := cp.from.objectName(obj)
+		*copied = uint32(cp.to.addObject(hashName(typ, id), typ, id))
+		cp.work += len(id) / bytesPerElement
 	}
 	return ObjectID(*copied)
 }
@@ -195,40 +195,40 @@ func (h *compaction) copyObject(obj ObjectID) ObjectID {
 //
 // A deletion at or below the horizon is normally dropped. But if an older version of its key was copied
 // before the horizon rose, the deletion must be copied too, or that version would become visible again.
-func (h *compaction) copyRecord(horizon uint64) {
-	ref, copied := h.records.next()
-	defer h.records.publish()
-	versions := &h.from.records.versions
+func (cp *compaction) copyRecord(horizon uint64) {
+	ref, copied := cp.records.next()
+	defer cp.records.publish()
+	versions := &cp.from.records.versions
 	v := versions.at(ref)
 	if v.newer != 0 {
 		if end := versions.at(v.newer).created; end <= horizon || end == v.created {
 			return
 		}
 	}
-	if v.created > horizon || !v.isDeletion || h.to.records.newest(v.key) != 0 {
-		*copied = h.to.putRecord(recordVersion{key: v.key, value: v.value, created: v.created, isDeletion: v.isDeletion, owner: v.owner})
+	if v.created > horizon || !v.isDeletion || cp.to.records.newest(v.key) != 0 {
+		*copied = cp.to.putRecord(recordVersion{key: v.key, value: v.value, created: v.created, isDeletion: v.isDeletion, owner: v.owner})
 	}
 	if *copied != 0 && v.created <= horizon {
 		// If the horizon rose during the compaction, an older version of this record may have been copied
 		// too. Count that version as dead.
-		h.to.creditRecord(*copied)
+		cp.to.creditRecord(*copied)
 	}
 }
 
 // copyChange adds c to the new change log if the version that c refers to has been copied.
-func (h *compaction) copyChange(c change) {
-	c.ref = h.copyOf(c)
+func (cp *compaction) copyChange(c change) {
+	c.ref = cp.copyOf(c)
 	if c.ref != 0 {
-		h.to.log.add(c)
+		cp.to.log.add(c)
 	}
 }
 
 // copyOf translates c.ref to a reference in the new generation. It returns 0 if the version has not
 // been copied.
-func (h *compaction) copyOf(c change) uint32 {
-	numbers := &h.versions
+func (cp *compaction) copyOf(c change) uint32 {
+	numbers := &cp.versions
 	if c.kind == changeRecord {
-		numbers = &h.records
+		numbers = &cp.records
 	}
 	if c.ref > numbers.len() {
 		return 0
@@ -238,9 +238,9 @@ func (h *compaction) copyOf(c change) uint32 {
 
 // noteDeleted applies the deletion of a tuple version to the new generation too, if the version has already
 // been copied. The writer must call it for every version that it deletes.
-func (h *compaction) noteDeleted(ref uint32, rev uint64) {
-	if copied := h.copyOf(change{ref: ref, kind: changeDelete}); copied != 0 {
-		h.to.endVersion(copied, rev)
+func (cp *compaction) noteDeleted(ref uint32, rev uint64) {
+	if copied := cp.copyOf(change{ref: ref, kind: changeDelete}); copied != 0 {
+		cp.to.endVersion(copied, rev)
 	}
 }
 
@@ -248,13 +248,13 @@ func (h *compaction) noteDeleted(ref uint32, rev uint64) {
 // sequence number. It keeps the new generation's count of dead versions correct. Normally the new generation
 // counts a dead version when it trims its own copy of the change. If the change was never copied, noteTrimmed
 // counts the version instead.
-func (h *compaction) noteTrimmed(number uint64, c change) {
-	if number < h.changes {
+func (cp *compaction) noteTrimmed(number uint64, c change) {
+	if number < cp.changes {
 		return
 	}
-	h.changes = number + 1
-	c.ref = h.copyOf(c)
+	cp.changes = number + 1
+	c.ref = cp.copyOf(c)
 	if c.ref != 0 {
-		h.to.countDead(c)
+		cp.to.countDead(c)
 	}
 }

@@ -44,46 +44,46 @@ func (c *Capture) hash(pacer *pace.Pacer) [32]byte {
 }
 
 // hashTenant adds a tenant's identity, tuple versions, timeline, records and requests to h.
-func (c *Capture) hashTenant(h *hashSum, ts captured) {
-	h.add(hashTenant, ts.header())
-	tenant := appendString(nil, ts.info.Name)
+func (c *Capture) hashTenant(h *hashSum, ct captured) {
+	h.add(hashTenant, ct.header())
+	tenant := appendString(nil, ct.info.Name)
 
-	view := View{g: ts.gen, rev: c.state.revision}
-	for ref := uint32(1); ref <= ts.versions; ref++ {
+	view := View{g: ct.gen, rev: c.state.revision}
+	for ref := uint32(1); ref <= ct.versions; ref++ {
 		h.pacer.Step(stepsPerElement)
-		created, deleted, keep := c.lifetime(&ts, ref)
+		created, deleted, keep := c.lifetime(&ct, ref)
 		if !keep {
 			continue
 		}
 
 		b := append(h.scratch(), tenant...)
-		b = appendTuple(b, view.Tuple(ts.gen.value(ts.gen.versions.at(ref))))
-		b = appendString(b, ts.gen.syms.Name(ts.gen.owners.ownerOf(ref)))
+		b = appendTuple(b, view.Tuple(ct.gen.value(ct.gen.versions.at(ref))))
+		b = appendString(b, ct.gen.syms.Name(ct.gen.owners.ownerOf(ref)))
 		b = binary.AppendUvarint(b, created)
-		if hour := ts.timeline.hourOf(ref); hour != 0 {
+		if hour := ct.timeline.hourOf(ref); hour != 0 {
 			b = binary.AppendUvarint(b, uint64(hour))
 		}
 		h.add(hashVersion, binary.AppendUvarint(b, deleted))
 	}
 
-	for i := 0; i < ts.timeline.seconds.n; i++ {
+	for i := 0; i < ct.timeline.seconds.n; i++ {
 		h.pacer.Step(stepsPerElement)
-		m := ts.timeline.seconds.at(i)
+		m := ct.timeline.seconds.at(i)
 		b := append(h.scratch(), tenant...)
 		b = binary.AppendUvarint(b, m.rev)
 		h.add(hashSecond, binary.AppendVarint(b, m.second))
 	}
 
-	for v := range ts.gen.records.retainedUnordered(ts.records, c.state.horizon, h.pacer) {
+	for v := range ct.gen.records.retainedUnordered(ct.records, c.state.horizon, h.pacer) {
 		b := append(h.scratch(), tenant...)
 		b = appendString(b, v.key)
 		b = append(b, boolByte(v.isDeletion))
 		b = appendString(b, string(v.value))
-		b = appendString(b, ts.gen.syms.Name(v.owner))
+		b = appendString(b, ct.gen.syms.Name(v.owner))
 		h.add(hashRecord, binary.AppendUvarint(b, v.created))
 	}
 
-	for _, group := range ts.requests {
+	for _, group := range ct.requests {
 		for i := 0; i < len(group); i++ {
 			h.pacer.Step(stepsPerElement)
 			q := *group[i]

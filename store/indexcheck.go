@@ -60,8 +60,8 @@ func (c *Capture) verifyIndexes(pacer *pace.Pacer) error {
 		if err := ts.gen.syms.verify(pacer); err != nil {
 			return err
 		}
-		x := indexCheck{capture: c, captured: ts, pacer: pacer}
-		if err := x.run(); err != nil {
+		ic := indexCheck{capture: c, captured: ts, pacer: pacer}
+		if err := ic.run(); err != nil {
 			return fmt.Errorf("tenant %q: %w", ts.info.Name, err)
 		}
 	}
@@ -72,28 +72,28 @@ func (c *Capture) verifyIndexes(pacer *pace.Pacer) error {
 // corrupt length could exhaust memory.
 func hasValidLength[T string | []byte](s T) bool { return uint(len(s)) <= MaxCommandBytes }
 
-// verify checks that each name and shape has the same ID in y as in the shared tables.
-func (y *Symbols) verify(pacer *pace.Pacer) error {
+// verify checks that each name and shape has the same ID in s as in the shared tables.
+func (s *Symbols) verify(pacer *pace.Pacer) error {
 	// Work on copies of the maps, so that the lock is not held while the pacer sleeps.
-	y.mu.RLock()
-	names := maps.Clone(y.names)
-	shapes := maps.Clone(y.shapes)
-	y.mu.RUnlock()
+	s.mu.RLock()
+	names := maps.Clone(s.names)
+	shapes := maps.Clone(s.shapes)
+	s.mu.RUnlock()
 
 	for name, id := range names {
 		pacer.Step(stepsPerElement)
-		if !hasValidLength(name) || y.Name(id) != name || y.Lookup(name) != id || y.allNames.number(name) != uint32(id) {
+		if !hasValidLength(name) || s.Name(id) != name || s.Lookup(name) != id || s.allNames.number(name) != uint32(id) {
 			return fmt.Errorf("symbol %d is not found by its name", id)
 		}
 	}
 
 	for shape, id := range shapes {
 		pacer.Step(stepsPerElement)
-		if y.Shape(id) != shape || y.LookupShape(shape) != id || y.allShapes.number(shape) != uint32(id) {
+		if s.Shape(id) != shape || s.LookupShape(shape) != id || s.allShapes.number(shape) != uint32(id) {
 			return fmt.Errorf("shape %d is not found by its names", id)
 		}
 	}
-	runtime.KeepAlive(y)
+	runtime.KeepAlive(s)
 	return nil
 }
 
@@ -105,8 +105,8 @@ type indexCheck struct {
 	pacer *pace.Pacer
 }
 
-func (x *indexCheck) run() error {
-	checks := []func() error{x.checkTables, x.checkObjects, x.checkTupleSets, x.checkChains, x.checkChanges, x.checkRecords, x.checkRequests}
+func (ic *indexCheck) run() error {
+	checks := []func() error{ic.checkTables, ic.checkObjects, ic.checkTupleSets, ic.checkChains, ic.checkChanges, ic.checkRecords, ic.checkRequests}
 	for _, check := range checks {
 		if err := check(); err != nil {
 			return err
@@ -116,8 +116,8 @@ func (x *indexCheck) run() error {
 }
 
 // checkTables checks that each hash table has a free slot, without which a lookup could loop forever.
-func (x *indexCheck) checkTables() error {
-	g := x.gen
+func (ic *indexCheck) checkTables() error {
+	g := ic.gen
 	if !g.objectIndex.hasFreeSlots() || !g.pairs.hasFreeSlots() || !g.shapeIndex.hasFreeSlot() || !g.records.index.hasFreeSlots() {
 		return errors.New("a hash table has no free slot")
 	}
@@ -150,10 +150,10 @@ func (t *table) hasFreeSlot() bool {
 }
 
 // checkObjects checks that the object index finds each object by its name.
-func (x *indexCheck) checkObjects() error {
-	for obj := ObjectID(1); obj <= ObjectID(x.objects); obj++ {
-		x.pacer.Step(stepsPerElement)
-		if got := x.gen.lookupObject(x.gen.objectName(obj)); got != obj {
+func (ic *indexCheck) checkObjects() error {
+	for obj := ObjectID(1); obj <= ObjectID(ic.objects); obj++ {
+		ic.pacer.Step(stepsPerElement)
+		if got := ic.gen.lookupObject(ic.gen.objectName(obj)); got != obj {
 			return fmt.Errorf("the name of object %d leads to object %d", obj, got)
 		}
 	}
@@ -163,31 +163,31 @@ func (x *indexCheck) checkObjects() error {
 // checkTupleSets checks every tuple set, and that no posting is missing. Each version belongs in exactly two
 // tuple sets, and checkTupleSet rejects misplaced and duplicate postings. It is therefore enough to check
 // that there are twice as many postings as versions.
-func (x *indexCheck) checkTupleSets() error {
+func (ic *indexCheck) checkTupleSets() error {
 	total := 0
-	for obj := ObjectID(1); obj <= ObjectID(x.objects); obj++ {
-		x.pacer.Step(stepsPerElement)
-		n, err := x.checkTupleSetsOf(obj)
+	for obj := ObjectID(1); obj <= ObjectID(ic.objects); obj++ {
+		ic.pacer.Step(stepsPerElement)
+		n, err := ic.checkTupleSetsOf(obj)
 		if err != nil {
 			return fmt.Errorf("object %d: %w", obj, err)
 		}
 		total += n
 	}
-	if total != 2*int(x.versions) {
-		return fmt.Errorf("%d tuple versions have %d entries in rows, not two each", x.versions, total)
+	if total != 2*int(ic.versions) {
+		return fmt.Errorf("%d tuple versions have %d entries in rows, not two each", ic.versions, total)
 	}
 	return nil
 }
 
 // checkTupleSetsOf checks obj's tuple sets, and returns how many of their postings refer to captured
 // versions.
-func (x *indexCheck) checkTupleSetsOf(obj ObjectID) (total int, err error) {
-	p, at := x.gen.objects.at(obj)
+func (ic *indexCheck) checkTupleSetsOf(obj ObjectID) (total int, err error) {
+	p, at := ic.gen.objects.at(obj)
 	second := load(&p.headers[at+wordSecond])
 	if second>>tagShift != isBlock>>tagShift {
 		keys := load(&p.headers[at+wordKeys])
-		inFirst, firstErr := x.checkTupleSet(obj, p, tupleSetKey(keys), load(&p.headers[at+wordFirst]))
-		inSecond, secondErr := x.checkTupleSet(obj, p, tupleSetKey(keys>>32), second)
+		inFirst, firstErr := ic.checkTupleSet(obj, p, tupleSetKey(keys), load(&p.headers[at+wordFirst]))
+		inSecond, secondErr := ic.checkTupleSet(obj, p, tupleSetKey(keys>>32), second)
 		return inFirst + inSecond, errors.Join(firstErr, secondErr)
 	}
 
@@ -198,7 +198,7 @@ func (x *indexCheck) checkTupleSetsOf(obj ObjectID) (total int, err error) {
 	}
 	for i := range uint64(sets) {
 		key := tupleSetKey(load(&p.body[keys+i>>1]) >> (32 * (i & 1)))
-		n, err := x.checkTupleSet(obj, p, key, load(&p.body[values+i]))
+		n, err := ic.checkTupleSet(obj, p, key, load(&p.body[values+i]))
 		if err != nil {
 			return 0, err
 		}
@@ -209,25 +209,25 @@ func (x *indexCheck) checkTupleSetsOf(obj ObjectID) (total int, err error) {
 
 // checkTupleSet checks one tuple set in p, and returns how many of its postings refer to captured versions. A
 // zero key or value is not an error: the set does not exist, or the writer is still adding it.
-func (x *indexCheck) checkTupleSet(obj ObjectID, p *page, key tupleSetKey, value uint64) (n int, err error) {
+func (ic *indexCheck) checkTupleSet(obj ObjectID, p *page, key tupleSetKey, value uint64) (n int, err error) {
 	if key == 0 {
 		return 0, nil
 	}
 
-	g := x.gen
+	g := ic.gen
 	set := g.postings(p, value)
 	last := uint32(0)
 	for i := int32(0); i < set.n; i++ {
-		x.pacer.Step(stepsPerElement)
+		ic.pacer.Step(stepsPerElement)
 		y := set.at(i)
 		if y.ref() <= last || y.ref() > g.versions.len() {
 			return 0, fmt.Errorf("tuple version %d follows %d in row %d", y.ref(), last, key)
 		}
 		last = y.ref()
-		if !x.isPostingOf(y, obj, key) {
+		if !ic.isPostingOf(y, obj, key) {
 			return 0, fmt.Errorf("row %d disagrees with tuple version %d", key, last)
 		}
-		if last <= x.versions {
+		if last <= ic.versions {
 			n++
 		}
 	}
@@ -243,33 +243,33 @@ func (x *indexCheck) checkTupleSet(obj ObjectID, p *page, key tupleSetKey, value
 }
 
 // isPostingOf reports whether the posting y belongs in the tuple set identified by obj and key.
-func (x *indexCheck) isPostingOf(y posting, obj ObjectID, key tupleSetKey) bool {
-	ver := x.gen.versions.at(y.ref())
+func (ic *indexCheck) isPostingOf(y posting, obj ObjectID, key tupleSetKey) bool {
+	ver := ic.gen.versions.at(y.ref())
 	owner, ownerKey := ver.tupleSet(key.dir())
 	other, _ := ver.tupleSet(1 - key.dir())
 	if owner != obj || ownerKey != key || other != y.other() {
 		return false
 	}
-	meta := x.gen.meta(ver)
+	meta := ic.gen.meta(ver)
 	if y.isMarked() {
 		return meta != &noMeta
 	}
 	// An unmarked posting must have no caveat or expiry, and must have been live at the capture. A later
 	// deletion is allowed, because the writer may not have marked the posting yet.
-	return meta.expires == 0 && meta.caveat == 0 && !hasEnded(meta, x.capture.state.revision)
+	return meta.expires == 0 && meta.caveat == 0 && !hasEnded(meta, ic.capture.state.revision)
 }
 
 // checkChains checks the version chain of each tuple. A lookup must find the newest version, and the links
 // must lead through all older versions in order.
-func (x *indexCheck) checkChains() error {
-	g := x.gen
+func (ic *indexCheck) checkChains() error {
+	g := ic.gen
 	// reached is the set of versions that a newer version links to. Every other version must be the head of
 	// its chain.
-	reached := newRefSet(x.versions)
-	for ref := x.versions; ref > 0; ref-- {
-		x.pacer.Step(stepsPerElement)
+	reached := newRefSet(ic.versions)
+	for ref := ic.versions; ref > 0; ref-- {
+		ic.pacer.Step(stepsPerElement)
 		ver := g.versions.at(ref)
-		if !reached.has(ref) && x.newestCaptured(ver) != ref {
+		if !reached.has(ref) && ic.newestCaptured(ver) != ref {
 			return fmt.Errorf("tuple version %d is not found by its key", ref)
 		}
 
@@ -283,7 +283,7 @@ func (x *indexCheck) checkChains() error {
 
 		o := g.versions.at(older)
 		isSameTuple := o.object == ver.object && o.shape == ver.shape && o.subject == ver.subject
-		if !isSameTuple || !g.hasEndedBy(o, x.capture.state.revision) {
+		if !isSameTuple || !g.hasEndedBy(o, ic.capture.state.revision) {
 			return fmt.Errorf("tuple version %d does not follow version %d", ref, older)
 		}
 		reached.add(older)
@@ -292,18 +292,18 @@ func (x *indexCheck) checkChains() error {
 }
 
 // newestCaptured looks up ver's tuple as a reader does, and returns its newest captured version, or 0.
-func (x *indexCheck) newestCaptured(ver *storedVersion) uint32 {
-	g := x.gen
-	return x.firstCaptured(g.newest(ver.object, ver.shape, ver.subject), x.versions, func(ref uint32) uint32 {
+func (ic *indexCheck) newestCaptured(ver *storedVersion) uint32 {
+	g := ic.gen
+	return ic.firstCaptured(g.newest(ver.object, ver.shape, ver.subject), ic.versions, func(ref uint32) uint32 {
 		return g.meta(g.versions.at(ref)).older
 	})
 }
 
 // firstCaptured follows a version chain from ref, and returns the first reference that is <= limit. It
 // returns 0 if there is none, or if the chain is out of order.
-func (x *indexCheck) firstCaptured(ref, limit uint32, olderOf func(uint32) uint32) uint32 {
+func (ic *indexCheck) firstCaptured(ref, limit uint32, olderOf func(uint32) uint32) uint32 {
 	for ref > limit {
-		x.pacer.Step(stepsPerElement)
+		ic.pacer.Step(stepsPerElement)
 		older := olderOf(ref)
 		if older >= ref {
 			return 0
@@ -318,18 +318,18 @@ func (x *indexCheck) firstCaptured(ref, limit uint32, olderOf func(uint32) uint3
 //   - The version limit, which decides what a view can see.
 //   - Each shape's last change, which is used to validate cached results.
 //   - The logged deletions, which watches report.
-func (x *indexCheck) checkChanges() error {
-	g := x.gen
-	limit, ok := g.limit(x.capture.state.revision)
-	if ok && limit != x.versions {
-		return fmt.Errorf("a view ends with tuple version %d, not %d", limit, x.versions)
+func (ic *indexCheck) checkChanges() error {
+	g := ic.gen
+	limit, ok := g.limit(ic.capture.state.revision)
+	if ok && limit != ic.versions {
+		return fmt.Errorf("a view ends with tuple version %d, not %d", limit, ic.versions)
 	}
 
 	var live int64
 	deletions := 0
-	for ref := uint32(1); ref <= x.versions; ref++ {
-		x.pacer.Step(stepsPerElement)
-		created, deleted, keep := x.capture.lifetime(&x.captured, ref)
+	for ref := uint32(1); ref <= ic.versions; ref++ {
+		ic.pacer.Step(stepsPerElement)
+		created, deleted, keep := ic.capture.lifetime(&ic.captured, ref)
 		switch {
 		case !keep:
 			continue
@@ -346,20 +346,20 @@ func (x *indexCheck) checkChanges() error {
 		}
 	}
 
-	if live != x.tuples {
-		return fmt.Errorf("%d tuples are live, but %d are counted", live, x.tuples)
+	if live != ic.tuples {
+		return fmt.Errorf("%d tuples are live, but %d are counted", live, ic.tuples)
 	}
-	return x.checkDeletions(deletions)
+	return ic.checkDeletions(deletions)
 }
 
 // checkDeletions checks that the deletions in the change log match the tuple versions. The want argument is
 // the expected number of deletions above the horizon.
-func (x *indexCheck) checkDeletions(want int) error {
-	g := x.gen
-	st := x.capture.state
+func (ic *indexCheck) checkDeletions(want int) error {
+	g := ic.gen
+	st := ic.capture.state
 	got := 0
 	for after, more := st.horizon, true; more; {
-		x.pacer.Step(stepsPerElement)
+		ic.pacer.Step(stepsPerElement)
 		var batch []revChanges
 		var ok bool
 		batch, more, ok = g.changesBetween(after, st.revision, maxChangesRead, false)
@@ -378,7 +378,7 @@ func (x *indexCheck) checkDeletions(want int) error {
 				if c.kind != changeDelete {
 					continue
 				}
-				x.pacer.Step(stepsPerElement)
+				ic.pacer.Step(stepsPerElement)
 				if g.deleted(g.versions.at(c.ref)) != c.rev {
 					return fmt.Errorf("the change log disagrees with tuple version %d", c.ref)
 				}
@@ -395,17 +395,17 @@ func (x *indexCheck) checkDeletions(want int) error {
 
 // checkRecords checks that each record's newest version is found by its key, and that its versions are
 // linked from newest to oldest.
-func (x *indexCheck) checkRecords() error {
-	records := &x.gen.records
+func (ic *indexCheck) checkRecords() error {
+	records := &ic.gen.records
 	olderOf := func(ref uint32) uint32 { return records.versions.at(ref).older }
-	reached := newRefSet(x.records)
-	for ref := x.records; ref > 0; ref-- {
-		x.pacer.Step(stepsPerElement)
+	reached := newRefSet(ic.records)
+	for ref := ic.records; ref > 0; ref-- {
+		ic.pacer.Step(stepsPerElement)
 		v := records.versions.at(ref)
-		if !hasValidLength(v.key) || !hasValidLength(v.value) || v.created > x.capture.state.revision || v.older >= ref {
+		if !hasValidLength(v.key) || !hasValidLength(v.value) || v.created > ic.capture.state.revision || v.older >= ref {
 			return fmt.Errorf("record version %d is not valid", ref)
 		}
-		if !reached.has(ref) && x.firstCaptured(records.newest(v.key), x.records, olderOf) != ref {
+		if !reached.has(ref) && ic.firstCaptured(records.newest(v.key), ic.records, olderOf) != ref {
 			return fmt.Errorf("record version %d is not found by its key", ref)
 		}
 
@@ -421,10 +421,10 @@ func (x *indexCheck) checkRecords() error {
 }
 
 // checkRequests checks that the stored outcomes of requests can be hashed.
-func (x *indexCheck) checkRequests() error {
-	for _, group := range x.requests {
+func (ic *indexCheck) checkRequests() error {
+	for _, group := range ic.requests {
 		for i := 0; i < len(group); i++ {
-			x.pacer.Step(stepsPerElement)
+			ic.pacer.Step(stepsPerElement)
 			if !hasValidLength(group[i].key.actor) || !hasValidLength(group[i].key.id) {
 				return errors.New("the key of a request is too long")
 			}

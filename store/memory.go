@@ -53,10 +53,10 @@ func (m *Memory) add(g *generation) {
 }
 
 // bytes returns the memory that the unfinished compaction has allocated so far.
-func (h *compaction) bytes() int64 {
+func (cp *compaction) bytes() int64 {
 	var m Memory
-	m.add(h.to)
-	return m.Total() + h.versions.bytes() + h.objects.bytes() + h.records.bytes()
+	m.add(cp.to)
+	return m.Total() + cp.versions.bytes() + cp.objects.bytes() + cp.records.bytes()
 }
 
 // bytes returns the allocated size.

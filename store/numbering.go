@@ -32,74 +32,74 @@ func newNumbering[K comparable]() *numbering[K] {
 
 // acquire increments the reference count of key and returns the key's number. A new key gets the lowest free
 // number, which keeps the tables indexed by these numbers small.
-func (t *numbering[K]) acquire(key K) uint32 {
-	t.mu.Lock()
-	defer t.mu.Unlock()
+func (n *numbering[K]) acquire(key K) uint32 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 
-	number, isKnown := t.numbers[key]
+	number, isKnown := n.numbers[key]
 	if isKnown {
-		t.entries[number].holders++
+		n.entries[number].holders++
 		return number
 	}
 
-	for t.firstFree < len(t.entries) && t.entries[t.firstFree].holders > 0 {
-		t.firstFree++
+	for n.firstFree < len(n.entries) && n.entries[n.firstFree].holders > 0 {
+		n.firstFree++
 	}
-	if t.firstFree == len(t.entries) {
-		t.entries = append(t.entries, numberedKey[K]{})
+	if n.firstFree == len(n.entries) {
+		n.entries = append(n.entries, numberedKey[K]{})
 	}
 
-	number = uint32(t.firstFree)
-	t.entries[number] = numberedKey[K]{key: key, holders: 1}
-	t.numbers[key] = number
-	t.peak = max(t.peak, len(t.numbers))
+	number = uint32(n.firstFree)
+	n.entries[number] = numberedKey[K]{key: key, holders: 1}
+	n.numbers[key] = number
+	n.peak = max(n.peak, len(n.numbers))
 	return number
 }
 
 // release decrements the reference count of the key with this number, and removes the key if the count
 // reaches 0.
-func (t *numbering[K]) release(number uint32) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	entry := &t.entries[number]
+func (n *numbering[K]) release(number uint32) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	entry := &n.entries[number]
 	entry.holders--
 	if entry.holders > 0 {
 		return
 	}
-	delete(t.numbers, entry.key)
+	delete(n.numbers, entry.key)
 	*entry = numberedKey[K]{}
-	t.firstFree = min(t.firstFree, int(number))
-	t.shrink()
+	n.firstFree = min(n.firstFree, int(number))
+	n.shrink()
 }
 
 // shrink releases unused memory, because maps and slices never shrink by themselves. Its amortized cost is
 // constant. The caller must hold mu.
-func (t *numbering[K]) shrink() {
-	for len(t.entries) > 1 && t.entries[len(t.entries)-1].holders == 0 {
-		t.entries = t.entries[:len(t.entries)-1]
+func (n *numbering[K]) shrink() {
+	for len(n.entries) > 1 && n.entries[len(n.entries)-1].holders == 0 {
+		n.entries = n.entries[:len(n.entries)-1]
 	}
-	if len(t.entries) < cap(t.entries)/4 {
-		t.entries = slices.Clone(t.entries)
+	if len(n.entries) < cap(n.entries)/4 {
+		n.entries = slices.Clone(n.entries)
 	}
-	if len(t.numbers) < t.peak/4 {
-		t.numbers = maps.Collect(maps.All(t.numbers))
-		t.peak = len(t.numbers)
+	if len(n.numbers) < n.peak/4 {
+		n.numbers = maps.Collect(maps.All(n.numbers))
+		n.peak = len(n.numbers)
 	}
 }
 
 // number returns the number of key, or 0 if it has none.
-func (t *numbering[K]) number(key K) uint32 {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.numbers[key]
+func (n *numbering[K]) number(key K) uint32 {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	return n.numbers[key]
 }
 
 // key returns the key with this number, or the zero key if the number is 0 or free.
-func (t *numbering[K]) key(number uint32) (key K) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	if int(number) < len(t.entries) {
-		key = t.entries[number].key
+func (n *numbering[K]) key(number uint32) (key K) {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	if int(number) < len(n.entries) {
+		key = n.entries[number].key
 	}
 	return key
 }

@@ -52,17 +52,17 @@ func (l *requestLog) find(k requestKey, created int64) *request {
 	return l.groups[i].byKey[k]
 }
 
-func (l *requestLog) add(q *request) {
-	i, ok := l.search(q.created)
+func (l *requestLog) add(r *request) {
+	i, ok := l.search(r.created)
 	if !ok {
-		l.groups = slices.Insert(l.groups, i, &requestGroup{period: q.created / int64(requestPeriod), byKey: map[requestKey]*request{}})
+		l.groups = slices.Insert(l.groups, i, &requestGroup{period: r.created / int64(requestPeriod), byKey: map[requestKey]*request{}})
 	}
 	g := l.groups[i]
-	g.entries = append(g.entries, q)
-	g.byKey[q.key] = q
-	g.bytes += q.bytes()
+	g.entries = append(g.entries, r)
+	g.byKey[r.key] = r
+	g.bytes += r.bytes()
 	l.count++
-	l.bytes += q.bytes()
+	l.bytes += r.bytes()
 }
 
 // drop removes the group with the index i.

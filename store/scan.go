@@ -327,7 +327,7 @@ type ascendingTupleSet struct {
 	next int32
 }
 
-func (r *ascendingTupleSet) ref() uint32 { return r.postings.at(r.next).ref() }
+func (s *ascendingTupleSet) ref() uint32 { return s.postings.at(s.next).ref() }
 
 // A ScanAction tells ScanSkipping how to continue.
 type ScanAction uint8

@@ -51,49 +51,49 @@ type TupleSets struct {
 // bits in TupleSets.todo.
 const keysPerStep = 64
 
-// Open positions r before the first tuple set of object in v.
-func (r *TupleSets) Open(v *View, object ObjectID) {
-	r.g = v.g
-	r.rev = v.rev
-	r.limit = v.limit
-	r.object = object
-	r.todo = 0
-	r.n = 0
-	r.lookups = 0
-	r.mask = 0
-	// The first call to selectTupleSets advances r.from to 0.
-	r.from = -keysPerStep
+// Open positions s before the first tuple set of the object in v.
+func (s *TupleSets) Open(v *View, object ObjectID) {
+	s.g = v.g
+	s.rev = v.rev
+	s.limit = v.limit
+	s.object = object
+	s.todo = 0
+	s.n = 0
+	s.lookups = 0
+	s.mask = 0
+	// The first call to selectTupleSets advances s.from to 0.
+	s.from = -keysPerStep
 	if object == 0 {
 		return
 	}
 
 	p, at := v.g.objects.at(object)
-	r.p = p
+	s.p = p
 	header := p.headers[at : at+headerWords : at+headerWords]
 	if second := load(&header[wordSecond]); second>>tagShift == isBlock>>tagShift {
 		block := uint32(second)
 		keys, values, n := p.blockAt(uint64(block))
-		r.words = p.body
-		r.keys, r.values = uint32(keys), uint32(values)
-		r.n = int(n)
-		r.mask = ShapeMask(load(&p.body[block+1+uint32(forward)]))
+		s.words = p.body
+		s.keys, s.values = uint32(keys), uint32(values)
+		s.n = int(n)
+		s.mask = ShapeMask(load(&p.body[block+1+uint32(forward)]))
 		return
 	}
 
 	// Without a block, the tuple sets are in the header.
-	r.words = p.headers
-	r.keys, r.values = uint32(at)+wordKeys, uint32(at)+wordFirst
+	s.words = p.headers
+	s.keys, s.values = uint32(at)+wordKeys, uint32(at)+wordFirst
 	for k := load(&header[wordKeys]); k != 0; k >>= 32 {
-		r.mask |= tupleSetKey(k).maskIn(forward)
-		r.n++
+		s.mask |= tupleSetKey(k).maskIn(forward)
+		s.n++
 	}
 }
 
 // Close releases the references to the view's data.
-func (r *TupleSets) Close() { r.g, r.p, r.words = nil, nil, nil }
+func (s *TupleSets) Close() { s.g, s.p, s.words = nil, nil, nil }
 
 // Mask returns a mask that includes the shapes of all of the object's tuples.
-func (r *TupleSets) Mask() ShapeMask { return r.mask }
+func (s *TupleSets) Mask() ShapeMask { return s.mask }
 
 // Next advances to the next matching tuple set and reports whether there is one. A tuple set matches if:
 //
@@ -102,75 +102,75 @@ func (r *TupleSets) Mask() ShapeMask { return r.mask }
 //
 // targets may be nil. The KindMasks argument is optional and speeds up the selection. If it is not nil, it
 // must cover every shape in seek and follow, and Next may also stop at tuple sets of other shapes.
-func (r *TupleSets) Next(masks *KindMasks, targets *Targets, seek, follow ShapeMask) bool {
+func (s *TupleSets) Next(masks *KindMasks, targets *Targets, seek, follow ShapeMask) bool {
 	if targets == nil {
 		targets = &emptyTargets
 	}
 	for {
-		for r.todo == 0 {
-			if !r.selectTupleSets(masks, targets, seek, follow) {
+		for s.todo == 0 {
+			if !s.selectTupleSets(masks, targets, seek, follow) {
 				return false
 			}
 		}
 
 		// Take the next selected tuple set. Each word holds two keys.
-		i := uint32(r.from + bits.TrailingZeros64(r.todo))
-		r.todo &= r.todo - 1
-		shape := tupleSetKey(load(&r.words[r.keys+i>>1]) >> (32 * (i & 1))).shape()
-		value := load(&r.words[r.values+i])
+		i := uint32(s.from + bits.TrailingZeros64(s.todo))
+		s.todo &= s.todo - 1
+		shape := tupleSetKey(load(&s.words[s.keys+i>>1]) >> (32 * (i & 1))).shape()
+		value := load(&s.words[s.values+i])
 		// The writer may have moved the object's tuple sets from its header into a block since Open. If so,
 		// this word now points to the block, and the value must be looked up there.
 		if value>>tagShift == isBlock>>tagShift {
-			value = r.p.blockValue(uint64(uint32(value)), keyOf(shape, forward))
+			value = s.p.blockValue(uint64(uint32(value)), keyOf(shape, forward))
 		}
-		r.shape = shape
-		r.value = value
-		r.hit = 0
+		s.shape = shape
+		s.value = value
+		s.hit = 0
 
 		if kind := targets.kindOf(shape); (targets.masks[kind] & seek).Has(shape) {
-			r.lookups++
+			s.lookups++
 			subjects := &targets.subjects[kind]
 			if y := posting(value); value >= isList {
-				r.seek(subjects)
+				s.seek(subjects)
 			} else if subjects.has(y.other()) {
-				r.setHit(y)
+				s.setHit(y)
 			}
 		}
 
-		if r.hit != 0 || follow.Has(shape) {
+		if s.hit != 0 || follow.Has(shape) {
 			return true
 		}
 	}
 }
 
-// selectTupleSets examines the next keysPerStep tuple sets, and sets a bit in r.todo for each that could
+// selectTupleSets examines the next keysPerStep tuple sets, and sets a bit in s.todo for each that could
 // match. See Next for the arguments. It returns false if no remaining tuple set can match.
-func (r *TupleSets) selectTupleSets(masks *KindMasks, targets *Targets, seek, follow ShapeMask) bool {
-	r.from += keysPerStep
-	n := r.n - r.from
+func (s *TupleSets) selectTupleSets(masks *KindMasks, targets *Targets, seek, follow ShapeMask) bool {
+	s.from += keysPerStep
+	n := s.n - s.from
 	seek &= targets.mask
 	if masks != nil {
 		seek &= targets.shapesToSeek(masks)
 	}
-	if n <= 0 || (seek|follow)&r.mask == 0 {
+	if n <= 0 || (seek|follow)&s.mask == 0 {
 		return false
 	}
 
 	n = min(n, keysPerStep)
-	keys := r.words[int(r.keys)+r.from/2:][:(n+1)/2]
+	keys := s.words[int(s.keys)+s.from/2:][:(n+1)/2]
 	if masks != nil {
-		r.todo = matchKeys(keys, seek|follow)
+		s.todo = matchKeys(keys, seek|follow)
 	} else {
-		r.todo = targets.matchKeys(keys, seek, follow)
+		s.todo = targets.matchKeys(keys, seek, follow)
 	}
 	// With an odd number of tuple sets, ignore the upper half of the last word.
 	if n&1 == 1 {
-		r.todo &= 1<<(n&63) - 1
+		s.todo &= 1<<(n&63) - 1
 	}
 
 	// Prefetching pays only if more than one tuple set is selected.
-	if r.todo&(r.todo-1) != 0 {
-		r.prefetchLists()
+	if s.todo&(s.todo-1) != 0 {
+		s.prefetchLists()
 	}
 	return true
 }
@@ -191,15 +191,15 @@ func matchKeys(keys []uint64, wanted ShapeMask) (selected uint64) {
 
 // matchKeys selects the forward tuple sets that a search must visit. It reads their keys, packed two per
 // word, and sets bit i of the result if key i is selected. Shapes in the follow mask are always selected.
-// Shapes in the seek mask are selected only if s has a target of the right kind.
-func (s *Targets) matchKeys(keys []uint64, seek, follow ShapeMask) (selected uint64) {
-	m := &s.masks
+// Shapes in the seek mask are selected only if t has a target of the right kind.
+func (t *Targets) matchKeys(keys []uint64, seek, follow ShapeMask) (selected uint64) {
+	m := &t.masks
 	// wanted holds the shapes to visit for each kind of subject.
 	wanted := [subjectKinds]ShapeMask{
 		m[0]&seek | follow, m[1]&seek | follow, m[2]&seek | follow, m[3]&seek | follow,
 		m[4]&seek | follow, m[5]&seek | follow, m[6]&seek | follow, m[7]&seek | follow,
 	}
-	kinds, last := s.kinds, uint64(len(s.kinds)-1)
+	kinds, last := t.kinds, uint64(len(t.kinds)-1)
 	for i := len(keys) - 1; i >= 0; i-- {
 		k := load(&keys[i])
 		odd, even := k>>33, k>>1
@@ -211,25 +211,25 @@ func (s *Targets) matchKeys(keys []uint64, seek, follow ShapeMask) (selected uin
 }
 
 // prefetchLists prefetches the lists of the selected tuple sets.
-func (r *TupleSets) prefetchLists() {
-	for todo := r.todo; todo != 0; todo &= todo - 1 {
-		value := load(&r.words[r.values+uint32(r.from+bits.TrailingZeros64(todo))])
+func (s *TupleSets) prefetchLists() {
+	for todo := s.todo; todo != 0; todo &= todo - 1 {
+		value := load(&s.words[s.values+uint32(s.from+bits.TrailingZeros64(todo))])
 		if value >= isList && value < isBlock {
-			prefetch.Line(unsafe.Pointer(&r.p.body[uint32(value)]))
+			prefetch.Line(unsafe.Pointer(&s.p.body[uint32(value)]))
 		}
 	}
 }
 
-// seek searches the current tuple set for any of the subjects, and sets r.hit if it finds one. The set must
+// seek searches the current tuple set for any of the subjects, and sets s.hit if it finds one. The set must
 // have more than one posting. Short sets are scanned, and long ones are searched through the pair index.
-func (r *TupleSets) seek(subjects *objectSet) {
-	if r.value < isBlock {
-		list := uint64(uint32(r.value))
-		if n := listHead(load(&r.p.body[list])).len(); n <= maxScanned {
-			words := r.p.body[list+1 : list+1+uint64(n)]
+func (s *TupleSets) seek(subjects *objectSet) {
+	if s.value < isBlock {
+		list := uint64(uint32(s.value))
+		if n := listHead(load(&s.p.body[list])).len(); n <= maxScanned {
+			words := s.p.body[list+1 : list+1+uint64(n)]
 			for i := range words {
 				if y := posting(load(&words[i])); subjects.has(y.other()) {
-					r.setHit(y)
+					s.setHit(y)
 					return
 				}
 			}
@@ -237,46 +237,46 @@ func (r *TupleSets) seek(subjects *objectSet) {
 		}
 	}
 
-	r.lookups += len(subjects.list) - 1
+	s.lookups += len(subjects.list) - 1
 	for _, n := range subjects.list {
-		if r.g.pair(r.object, r.shape, n) != 0 {
-			r.hit = n
-			r.plain = false
+		if s.g.pair(s.object, s.shape, n) != 0 {
+			s.hit = n
+			s.plain = false
 			return
 		}
 	}
 }
 
-func (r *TupleSets) setHit(y posting) { r.hit, r.plain = y.other(), r.isPlain(y) }
+func (s *TupleSets) setHit(y posting) { s.hit, s.plain = y.other(), s.isPlain(y) }
 
 // isPlain reports whether y's tuple version is visible in the view and has no metadata, such as a caveat or
 // an expiry.
-func (r *TupleSets) isPlain(y posting) bool { return !y.isMarked() && y.ref() <= r.limit }
+func (s *TupleSets) isPlain(y posting) bool { return !y.isMarked() && y.ref() <= s.limit }
 
 // Shape returns the shape of the current tuple set.
-func (r *TupleSets) Shape() ShapeID { return r.shape }
+func (s *TupleSets) Shape() ShapeID { return s.shape }
 
 // Hit returns a target that Next found in the current tuple set, or 0 if Next found none or did not search.
 // Other targets may be present too. The second result is true if the tuple is known to be visible and has no
 // caveat or expiry. If it is false, the caller must check the tuple with View.Find.
-func (r *TupleSets) Hit() (obj ObjectID, plain bool) { return r.hit, r.plain }
+func (s *TupleSets) Hit() (obj ObjectID, plain bool) { return s.hit, s.plain }
 
 // Lookups returns the number of lookups that Next has made since Open.
-func (r *TupleSets) Lookups() int { return r.lookups }
+func (s *TupleSets) Lookups() int { return s.lookups }
 
 // Only is a shortcut for tuple sets with a single tuple. It returns that tuple's subject if the tuple is
 // visible and has neither a caveat nor an expiry. In all other cases it returns 0, and the caller must use
 // Iter.
-func (r *TupleSets) Only() ObjectID {
-	if y := posting(r.value); r.value < isList && r.isPlain(y) {
+func (s *TupleSets) Only() ObjectID {
+	if y := posting(s.value); s.value < isList && s.isPlain(y) {
 		return y.other()
 	}
 	return 0
 }
 
 // Iter returns an iterator over the tuples of the current tuple set.
-func (r *TupleSets) Iter() Iter {
-	it := Iter{g: r.g, rev: r.rev, limit: r.limit, owner: r.object, key: keyOf(r.shape, forward)}
-	it.set = r.g.postings(r.p, r.value)
+func (s *TupleSets) Iter() Iter {
+	it := Iter{g: s.g, rev: s.rev, limit: s.limit, owner: s.object, key: keyOf(s.shape, forward)}
+	it.set = s.g.postings(s.p, s.value)
 	return it
 }

@@ -106,9 +106,9 @@ func (w *tupleSetWorld) checkSeek(v View, o ObjectID, all map[ShapeID][]tuple.Tu
 }
 
 // seeks returns the number of targets.
-func (s *Targets) seeks() (n int) {
-	for i := range s.subjects {
-		n += len(s.subjects[i].list)
+func (t *Targets) seeks() (n int) {
+	for i := range t.subjects {
+		n += len(t.subjects[i].list)
 	}
 	return n
 }

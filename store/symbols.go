@@ -67,16 +67,16 @@ const (
 
 // newSymbols creates a symbol table and returns the store's own handle to it.
 func newSymbols() *Symbols {
-	y := &Symbols{heldSymbols: &heldSymbols{allNames: newNumbering[string](), allShapes: newNumbering[Shape]()}, isStoreWide: true}
+	s := &Symbols{heldSymbols: &heldSymbols{allNames: newNumbering[string](), allShapes: newNumbering[Shape]()}, isStoreWide: true}
 	// Intern the wildcard first, so that its number is SymWildcard. This handle is never released, so the
 	// number is permanent.
-	y.Intern(tuple.Wildcard)
-	return y
+	s.Intern(tuple.Wildcard)
+	return s
 }
 
 // NewHandle returns a new handle to the same symbol table. The handle has not interned anything yet.
-func (y *Symbols) NewHandle() *Symbols {
-	handle := &Symbols{heldSymbols: &heldSymbols{allNames: y.allNames, allShapes: y.allShapes}}
+func (s *Symbols) NewHandle() *Symbols {
+	handle := &Symbols{heldSymbols: &heldSymbols{allNames: s.allNames, allShapes: s.allShapes}}
 	runtime.AddCleanup(handle, (*heldSymbols).release, handle.heldSymbols)
 	return handle
 }
@@ -94,47 +94,47 @@ func (h *heldSymbols) release() {
 	}
 }
 
-// Bytes estimates the memory of the names and shapes that y has interned.
-func (y *Symbols) Bytes() int64 {
-	y.mu.RLock()
-	defer y.mu.RUnlock()
-	return int64(len(y.names))*symbolBytes + y.nameBytes + int64(len(y.shapes))*shapeBytes
+// Bytes estimates the memory of the names and shapes that s has interned.
+func (s *Symbols) Bytes() int64 {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return int64(len(s.names))*symbolBytes + s.nameBytes + int64(len(s.shapes))*shapeBytes
 }
 
 // Intern returns the Sym of name and adds it if necessary. The empty name is 0.
-func (y *Symbols) Intern(name string) Sym {
-	if id := y.heldName(name); id != 0 || name == "" {
+func (s *Symbols) Intern(name string) Sym {
+	if id := s.heldName(name); id != 0 || name == "" {
 		return id
 	}
 
-	defer runtime.KeepAlive(y)
-	y.mu.Lock()
-	defer y.mu.Unlock()
-	if id, ok := y.names[name]; ok {
+	defer runtime.KeepAlive(s)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if id, ok := s.names[name]; ok {
 		return id
 	}
 
-	if y.names == nil {
-		y.names = map[string]Sym{}
+	if s.names == nil {
+		s.names = map[string]Sym{}
 	}
 	// Copy the name, so that the table does not keep a whole log entry in memory.
 	name = strings.Clone(name)
-	id := Sym(y.allNames.acquire(name))
-	y.names[name] = id
-	y.nameBytes += int64(len(name))
+	id := Sym(s.allNames.acquire(name))
+	s.names[name] = id
+	s.nameBytes += int64(len(name))
 	return id
 }
 
-// Lookup returns the Sym of name, or 0 if y has not interned it. Names interned by other handles are not
+// Lookup returns the Sym of name, or 0 if s has not interned it. Names interned by other handles are not
 // found, because they may be freed at any time. The store's own handle is an exception: it finds all names.
-func (y *Symbols) Lookup(name string) Sym {
+func (s *Symbols) Lookup(name string) Sym {
 	switch {
 	case name == tuple.Wildcard:
 		return SymWildcard
-	case y.isStoreWide:
-		return Sym(y.allNames.number(name))
+	case s.isStoreWide:
+		return Sym(s.allNames.number(name))
 	}
-	return y.heldName(name)
+	return s.heldName(name)
 }
 
 func (h *heldSymbols) heldName(name string) Sym {
@@ -144,37 +144,37 @@ func (h *heldSymbols) heldName(name string) Sym {
 }
 
 // Name returns the name of id, or "" for 0. id may come from any handle that is still reachable.
-func (y *Symbols) Name(id Sym) string {
-	name := y.allNames.key(uint32(id))
-	runtime.KeepAlive(y)
+func (s *Symbols) Name(id Sym) string {
+	name := s.allNames.key(uint32(id))
+	runtime.KeepAlive(s)
 	return name
 }
 
-// InternShape returns the ID of sh and adds it if necessary. y must have interned the names in sh.
-func (y *Symbols) InternShape(sh Shape) ShapeID {
-	if id := y.heldShape(sh); id != 0 {
+// InternShape returns the ID of sh and adds it if necessary. s must have interned the names in sh.
+func (s *Symbols) InternShape(sh Shape) ShapeID {
+	if id := s.heldShape(sh); id != 0 {
 		return id
 	}
-	defer runtime.KeepAlive(y)
-	y.mu.Lock()
-	defer y.mu.Unlock()
-	if id, ok := y.shapes[sh]; ok {
+	defer runtime.KeepAlive(s)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if id, ok := s.shapes[sh]; ok {
 		return id
 	}
-	if y.shapes == nil {
-		y.shapes = map[Shape]ShapeID{}
+	if s.shapes == nil {
+		s.shapes = map[Shape]ShapeID{}
 	}
-	id := ShapeID(y.allShapes.acquire(sh))
-	y.shapes[sh] = id
+	id := ShapeID(s.allShapes.acquire(sh))
+	s.shapes[sh] = id
 	return id
 }
 
-// LookupShape returns the ID of sh, or 0 if y has not interned it.
-func (y *Symbols) LookupShape(sh Shape) ShapeID {
-	if y.isStoreWide {
-		return ShapeID(y.allShapes.number(sh))
+// LookupShape returns the ID of sh, or 0 if s has not interned it.
+func (s *Symbols) LookupShape(sh Shape) ShapeID {
+	if s.isStoreWide {
+		return ShapeID(s.allShapes.number(sh))
 	}
-	return y.heldShape(sh)
+	return s.heldShape(sh)
 }
 
 func (h *heldSymbols) heldShape(sh Shape) ShapeID {
@@ -185,8 +185,8 @@ func (h *heldSymbols) heldShape(sh Shape) ShapeID {
 
 // Shape returns the shape of id, or the zero Shape for 0. id may come from any handle that is still
 // reachable.
-func (y *Symbols) Shape(id ShapeID) Shape {
-	sh := y.allShapes.key(uint32(id))
-	runtime.KeepAlive(y)
+func (s *Symbols) Shape(id ShapeID) Shape {
+	sh := s.allShapes.key(uint32(id))
+	runtime.KeepAlive(s)
 	return sh
 }

@@ -81,49 +81,49 @@ func (k Kinds) Masks(shapes []ShapeID) *KindMasks {
 // Of returns the kind of the subjects of a shape.
 func (k Kinds) Of(shape ShapeID) int { return int(k[int(shape)&(len(k)-1)]) }
 
-// Reset empties s but keeps its memory. The next search uses the given Kinds table, which must not be empty.
-func (s *Targets) Reset(kinds Kinds) {
-	// Visit the set bits of s.used, clearing the lowest one in each iteration.
-	for ; s.used != 0; s.used &= s.used - 1 {
-		kind := bits.TrailingZeros8(s.used)
-		s.masks[kind] = 0
-		s.subjects[kind].filter = 0
-		s.subjects[kind].list = s.subjects[kind].list[:0]
+// Reset empties t but keeps its memory. The next search uses the given Kinds table, which must not be empty.
+func (t *Targets) Reset(kinds Kinds) {
+	// Visit the set bits of t.used, clearing the lowest one in each iteration.
+	for ; t.used != 0; t.used &= t.used - 1 {
+		kind := bits.TrailingZeros8(t.used)
+		t.masks[kind] = 0
+		t.subjects[kind].filter = 0
+		t.subjects[kind].list = t.subjects[kind].list[:0]
 	}
-	s.kinds, s.mask = kinds, 0
+	t.kinds, t.mask = kinds, 0
 }
 
 // Add adds a target subject of the given kind. The subject will be searched for in the tuple sets whose shape
 // is in mask. Add does nothing if obj is 0.
-func (s *Targets) Add(kind int, obj ObjectID, mask ShapeMask) {
+func (t *Targets) Add(kind int, obj ObjectID, mask ShapeMask) {
 	if obj == 0 || mask == 0 {
 		return
 	}
 	kind &= subjectKinds - 1
-	s.used |= 1 << kind
-	s.mask |= mask
-	s.masks[kind] |= mask
-	s.subjects[kind].filter |= obj.bit()
-	s.subjects[kind].list = append(s.subjects[kind].list, obj)
+	t.used |= 1 << kind
+	t.mask |= mask
+	t.masks[kind] |= mask
+	t.subjects[kind].filter |= obj.bit()
+	t.subjects[kind].list = append(t.subjects[kind].list, obj)
 }
 
 // Mask returns the shapes to search.
-func (s *Targets) Mask() ShapeMask { return s.mask }
+func (t *Targets) Mask() ShapeMask { return t.mask }
 
 // shapesToSeek returns the shapes that could contain a target. For each kind of target, it takes the shapes
 // that were passed to Add and that kindMasks lists for that kind.
-func (s *Targets) shapesToSeek(kindMasks *KindMasks) (m ShapeMask) {
-	for used := s.used; used != 0; used &= used - 1 {
+func (t *Targets) shapesToSeek(kindMasks *KindMasks) (m ShapeMask) {
+	for used := t.used; used != 0; used &= used - 1 {
 		kind := bits.TrailingZeros8(used) & (subjectKinds - 1)
-		m |= s.masks[kind] & kindMasks[kind]
+		m |= t.masks[kind] & kindMasks[kind]
 	}
 	return m
 }
 
 // kindOf returns the kind of a shape's subjects. Masking the result does not change it, but lets the compiler
 // omit bounds checks when it is used as an index.
-func (s *Targets) kindOf(shape ShapeID) uint8 {
-	return s.kinds[int(shape)&(len(s.kinds)-1)] & (subjectKinds - 1)
+func (t *Targets) kindOf(shape ShapeID) uint8 {
+	return t.kinds[int(shape)&(len(t.kinds)-1)] & (subjectKinds - 1)
 }
 
 // An objectSet is a small set of objects.

@@ -107,12 +107,12 @@ func (v *verifier) tupleSets() error {
 }
 
 // tupleSet checks that a tuple set is not empty and agrees with its counters.
-func (v *verifier) tupleSet(obj ObjectID, key tupleSetKey, r postings) error {
-	if r.n == 0 {
+func (v *verifier) tupleSet(obj ObjectID, key tupleSetKey, p postings) error {
+	if p.n == 0 {
 		return fmt.Errorf("the row %d of object %d has no tuple versions", key, obj)
 	}
 	stored, _ := v.g.tupleSetCounters(obj, key)
-	c := v.g.countTupleSet(r)
+	c := v.g.countTupleSet(p)
 	// Changes below the horizon may have been forgotten.
 	c.changed, stored.changed = max(c.changed, v.st.horizon), max(stored.changed, v.st.horizon)
 	if c != stored {

@@ -146,13 +146,13 @@ func (g *generation) newest(object ObjectID, shape ShapeID, subject ObjectID) ui
 	return g.newestIn(&r, object, shape, subject)
 }
 
-// newestIn is like newest, for callers that have already looked up the tuple's forward tuple set r.
-func (g *generation) newestIn(r *postings, object ObjectID, shape ShapeID, subject ObjectID) uint32 {
-	if r.n > maxScanned {
+// newestIn is like newest, for callers that have already looked up the tuple's forward tuple set p.
+func (g *generation) newestIn(p *postings, object ObjectID, shape ShapeID, subject ObjectID) uint32 {
+	if p.n > maxScanned {
 		return g.pair(object, shape, subject)
 	}
-	for i := r.n - 1; i >= 0; i-- {
-		if x := r.at(i); x.other() == subject {
+	for i := p.n - 1; i >= 0; i-- {
+		if x := p.at(i); x.other() == subject {
 			return x.ref()
 		}
 	}
@@ -205,16 +205,16 @@ func (g *generation) find(object ObjectID, shape ShapeID, subject ObjectID, limi
 	return g.findIn(&r, object, shape, subject, limit, rev)
 }
 
-// findIn is like find, for callers that have already looked up the tuple's forward tuple set r.
+// findIn is like find, for callers that have already looked up the tuple's forward tuple set p.
 func (g *generation) findIn(
-	r *postings, object ObjectID, shape ShapeID, subject ObjectID, limit uint32, rev uint64,
+	p *postings, object ObjectID, shape ShapeID, subject ObjectID, limit uint32, rev uint64,
 ) (ref uint32, meta *versionMeta, later int) {
-	if r.n > maxScanned {
+	if p.n > maxScanned {
 		return g.findPair(g.pair(object, shape, subject), limit, rev)
 	}
 
-	for i := r.n - 1; i >= 0; i-- {
-		y := r.at(i)
+	for i := p.n - 1; i >= 0; i-- {
+		y := p.at(i)
 		if y.other() != subject {
 			continue
 		}

@@ -123,14 +123,14 @@ type jsonErrorSite struct {
 //
 // child also returns the keys that it scanned, ending with the child's own key. List elements have "" as
 // their key. If no member or element contains the error, there are no keys.
-func (f jsonErrorSite) child() (child jsonErrorSite, keys []string) {
-	isObject := f.value[0] == '{'
-	if f.offset <= 0 || (!isObject && f.value[0] != '[') {
+func (s jsonErrorSite) child() (child jsonErrorSite, keys []string) {
+	isObject := s.value[0] == '{'
+	if s.offset <= 0 || (!isObject && s.value[0] != '[') {
 		return jsonErrorSite{}, nil
 	}
 	// Scan the text by hand, because a json.Decoder would copy the value several times at each level of a
 	// large request.
-	for rest := skipSeparators(f.value[1:]); rest[0] != '}' && rest[0] != ']'; {
+	for rest := skipSeparators(s.value[1:]); rest[0] != '}' && rest[0] != ']'; {
 		key := ""
 		if isObject {
 			var quoted []byte
@@ -138,11 +138,11 @@ func (f jsonErrorSite) child() (child jsonErrorSite, keys []string) {
 			_ = json.Unmarshal(quoted, &key) // the key is a valid string
 		}
 		keys = append(keys, key)
-		start := len(f.value) - len(rest)
+		start := len(s.value) - len(rest)
 		child.value, rest = cutValue(rest)
-		if f.offset < start+len(child.value) {
-			child.offset = f.offset - start
-			child.depth = f.depth
+		if s.offset < start+len(child.value) {
+			child.offset = s.offset - start
+			child.depth = s.depth
 			return child, keys
 		}
 	}
@@ -174,24 +174,24 @@ func cutValue(text []byte) (value, rest []byte) {
 func skipSeparators(text []byte) []byte { return bytes.TrimLeft(text, jsonSpace+",:") }
 
 // inMessage explains the error in a value that should be a message of type d.
-func (f jsonErrorSite) inMessage(d protoreflect.MessageDescriptor) *authz.Error {
+func (s jsonErrorSite) inMessage(d protoreflect.MessageDescriptor) *authz.Error {
 	if form, isSpecial := wellKnownForms[d.FullName()]; isSpecial {
-		return f.mismatch(form, "")
+		return s.mismatch(form, "")
 	}
-	if f.value[0] != '{' {
-		return f.mismatch(jsonForm{text: "an object"}, listFields(d))
+	if s.value[0] != '{' {
+		return s.mismatch(jsonForm{text: "an object"}, listFields(d))
 	}
-	child, keys := f.child()
-	if len(keys) == 0 || f.depth == maxExplainedDepth {
-		return jsonError(f.path, f.name()+" has invalid content", "")
+	child, keys := s.child()
+	if len(keys) == 0 || s.depth == maxExplainedDepth {
+		return jsonError(s.path, s.name()+" has invalid content", "")
 	}
 	key := keys[len(keys)-1]
 	field := fieldOf(d, key)
-	child.path = strings.TrimPrefix(f.path+"."+Truncate(key, MaxQuoted), ".")
+	child.path = strings.TrimPrefix(s.path+"."+Truncate(key, MaxQuoted), ".")
 	child.depth++
 	switch {
 	case field == nil:
-		return jsonError(child.path, fmt.Sprintf("unknown field %q in %s", Truncate(key, MaxQuoted), f.name()), adviceForKey(key, d))
+		return jsonError(child.path, fmt.Sprintf("unknown field %q in %s", Truncate(key, MaxQuoted), s.name()), adviceForKey(key, d))
 	case child.offset < 0:
 		return child.conflict(field, keys[:len(keys)-1])
 	case field.IsList():
@@ -204,37 +204,37 @@ func (f jsonErrorSite) inMessage(d protoreflect.MessageDescriptor) *authz.Error 
 
 // conflict returns the error for a JSON key that clashes with an earlier key in the same object. The keys
 // either name the same field or belong to the same oneof.
-func (f jsonErrorSite) conflict(field protoreflect.FieldDescriptor, earlier []string) *authz.Error {
+func (s jsonErrorSite) conflict(field protoreflect.FieldDescriptor, earlier []string) *authz.Error {
 	rival := ""
 	for _, key := range earlier {
 		other := fieldOf(field.ContainingMessage(), key)
 		if other == field {
-			return jsonError(f.path, f.name()+" appears twice", "send it once")
+			return jsonError(s.path, s.name()+" appears twice", "send it once")
 		}
 		if other != nil && other.ContainingOneof() != nil && other.ContainingOneof() == field.ContainingOneof() {
 			rival = key
 		}
 	}
-	return jsonError(f.path, fmt.Sprintf("%s cannot be combined with %q", f.name(), rival), "send only one of them")
+	return jsonError(s.path, fmt.Sprintf("%s cannot be combined with %q", s.name(), rival), "send only one of them")
 }
 
 // inList explains the error in the value of a repeated field.
-func (f jsonErrorSite) inList(field protoreflect.FieldDescriptor) *authz.Error {
-	child, keys := f.child()
-	if f.value[0] != '[' || len(keys) == 0 {
-		return f.mismatch(jsonForm{text: "a list"}, "put its elements in square brackets, even if there is only one")
+func (s jsonErrorSite) inList(field protoreflect.FieldDescriptor) *authz.Error {
+	child, keys := s.child()
+	if s.value[0] != '[' || len(keys) == 0 {
+		return s.mismatch(jsonForm{text: "a list"}, "put its elements in square brackets, even if there is only one")
 	}
-	child.path = fmt.Sprintf("%s[%d]", f.path, len(keys)-1)
+	child.path = fmt.Sprintf("%s[%d]", s.path, len(keys)-1)
 	return child.inElement(field)
 }
 
 // inMap explains the error in the value of a map field.
-func (f jsonErrorSite) inMap(field protoreflect.FieldDescriptor) *authz.Error {
-	child, keys := f.child()
-	if f.value[0] != '{' || len(keys) == 0 {
-		return f.mismatch(jsonForm{text: "an object"}, `write it as {"KEY": VALUE}`)
+func (s jsonErrorSite) inMap(field protoreflect.FieldDescriptor) *authz.Error {
+	child, keys := s.child()
+	if s.value[0] != '{' || len(keys) == 0 {
+		return s.mismatch(jsonForm{text: "an object"}, `write it as {"KEY": VALUE}`)
 	}
-	child.path = f.path + "." + Truncate(keys[len(keys)-1], MaxQuoted)
+	child.path = s.path + "." + Truncate(keys[len(keys)-1], MaxQuoted)
 	if child.offset < 0 {
 		return jsonError(child.path, "the key of "+child.name()+" is invalid or appears twice", "")
 	}
@@ -242,29 +242,29 @@ func (f jsonErrorSite) inMap(field protoreflect.FieldDescriptor) *authz.Error {
 }
 
 // inElement explains the error in a single value of a field.
-func (f jsonErrorSite) inElement(field protoreflect.FieldDescriptor) *authz.Error {
+func (s jsonErrorSite) inElement(field protoreflect.FieldDescriptor) *authz.Error {
 	if field.Message() != nil {
-		return f.inMessage(field.Message())
+		return s.inMessage(field.Message())
 	}
 	hint := ""
 	var name string
-	if field.Enum() != nil && json.Unmarshal(f.value, &name) == nil {
+	if field.Enum() != nil && json.Unmarshal(s.value, &name) == nil {
 		hint = hintForName(strings.ToUpper(name), enumNames(field.Enum()))
 	}
-	return f.mismatch(formOf(field), hint)
+	return s.mismatch(formOf(field), hint)
 }
 
 // mismatch returns the error for a value that does not have the wanted form.
-func (f jsonErrorSite) mismatch(want jsonForm, fix string) *authz.Error {
-	return jsonError(f.path, f.name()+" must be "+want.insteadOf(jsonTypeOf(f.value)), fix)
+func (s jsonErrorSite) mismatch(want jsonForm, fix string) *authz.Error {
+	return jsonError(s.path, s.name()+" must be "+want.insteadOf(jsonTypeOf(s.value)), fix)
 }
 
 // name returns the phrase that error messages use to refer to the value.
-func (f jsonErrorSite) name() string {
-	if f.path == "" {
+func (s jsonErrorSite) name() string {
+	if s.path == "" {
 		return "the body"
 	}
-	return strconv.Quote(f.path)
+	return strconv.Quote(s.path)
 }
 
 // adviceForKey returns a suggested fix for a JSON key that is not a field of d.

@@ -117,10 +117,10 @@ func (c *call) checkTenantHeader(request any) error {
 	return CheckTenantHeader(c, m.Tenant, value.String())
 }
 
-// onlyTenant returns the tenant that r is limited to, or "" if r allows more than one.
-func onlyTenant(r *authz.Privileges) string {
-	if r != nil && len(r.Tenants) == 1 && !strings.HasSuffix(r.Tenants[0], "*") {
-		return r.Tenants[0]
+// onlyTenant returns the tenant that p is limited to, or "" if p allows more than one.
+func onlyTenant(p *authz.Privileges) string {
+	if p != nil && len(p.Tenants) == 1 && !strings.HasSuffix(p.Tenants[0], "*") {
+		return p.Tenants[0]
 	}
 	return ""
 }

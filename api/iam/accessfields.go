@@ -41,18 +41,18 @@ const maxPresignedSeconds = 7 * 24 * 60 * 60
 
 // signatureOf converts a request signature and checks its fields against the limits in
 // signature.proto. Signatures that package client/sigv4 extracts from a request meet these limits.
-func signatureOf(g *pb.Signature) (*core.Signature, error) {
+func signatureOf(signature *pb.Signature) (*core.Signature, error) {
 	for _, f := range []struct {
 		name, value string
 		min, max    int
 	}{
-		{name: "access_key_id", value: g.GetAccessKeyId(), min: 1, max: 64},
-		{name: "session_token", value: g.GetSessionToken(), max: 4096},
-		{name: "string_to_sign", value: g.GetStringToSign(), min: 1, max: 512},
-		{name: "signature", value: g.GetSignature(), min: 64, max: 64},
-		{name: "region", value: g.GetRegion(), min: 1, max: 64},
-		{name: "service", value: g.GetService(), min: 1, max: 64},
-		{name: "alternative_string_to_sign", value: g.GetAlternativeStringToSign(), max: 512},
+		{name: "access_key_id", value: signature.GetAccessKeyId(), min: 1, max: 64},
+		{name: "session_token", value: signature.GetSessionToken(), max: 4096},
+		{name: "string_to_sign", value: signature.GetStringToSign(), min: 1, max: 512},
+		{name: "signature", value: signature.GetSignature(), min: 64, max: 64},
+		{name: "region", value: signature.GetRegion(), min: 1, max: 64},
+		{name: "service", value: signature.GetService(), min: 1, max: 64},
+		{name: "alternative_string_to_sign", value: signature.GetAlternativeStringToSign(), max: 512},
 	} {
 		switch {
 		case f.value == "" && f.min > 0:
@@ -62,27 +62,27 @@ func signatureOf(g *pb.Signature) (*core.Signature, error) {
 		}
 	}
 
-	if g.GetSignTime().GetSeconds() <= 0 {
+	if signature.GetSignTime().GetSeconds() <= 0 {
 		return nil, missing("signature.sign_time", "set it to the time of the signature")
 	}
 
 	// Reject fractional seconds instead of truncating them. Truncation could produce 0, which means the
 	// default lifetime of 15 minutes.
-	lifetime := g.GetValidDuration()
+	lifetime := signature.GetValidDuration()
 	if lifetime.GetSeconds() < 0 || lifetime.GetSeconds() > maxPresignedSeconds || lifetime.GetNanos() != 0 {
 		return nil, invalid("signature.valid_duration", "it is out of range", "send 1 to 604,800 whole seconds, or omit it")
 	}
 
 	return &core.Signature{
-		AccessKeyID:  g.GetAccessKeyId(),
-		SessionToken: g.GetSessionToken(),
-		StringToSign: g.GetStringToSign(),
-		Signature:    g.GetSignature(),
-		SignedAt:     g.GetSignTime().GetSeconds(),
+		AccessKeyID:  signature.GetAccessKeyId(),
+		SessionToken: signature.GetSessionToken(),
+		StringToSign: signature.GetStringToSign(),
+		Signature:    signature.GetSignature(),
+		SignedAt:     signature.GetSignTime().GetSeconds(),
 		ExpiresIn:    lifetime.GetSeconds(),
-		Region:       g.GetRegion(),
-		Service:      g.GetService(),
-		Alternative:  g.GetAlternativeStringToSign(),
+		Region:       signature.GetRegion(),
+		Service:      signature.GetService(),
+		Alternative:  signature.GetAlternativeStringToSign(),
 	}, nil
 }
 

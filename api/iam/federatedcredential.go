@@ -42,12 +42,12 @@ func (s federatedCredentialService) delete(ctx context.Context, call *core.Call,
 	return operationOf(s.iam.DeleteFederatedCredential(ctx, call, r.GetFederatedCredentialId()))
 }
 
-func protoFederatedCredential(k *core.FederatedCredential) *workloadv1.FederatedCredential {
+func protoFederatedCredential(c *core.FederatedCredential) *workloadv1.FederatedCredential {
 	return &workloadv1.FederatedCredential{
-		Id:                k.ID,
-		ServiceAccountId:  k.AccountID,
-		FederationId:      k.FederationID,
-		ExternalSubjectId: k.Workload,
-		CreatedAt:         protoTime(k.CreatedAt),
+		Id:                c.ID,
+		ServiceAccountId:  c.AccountID,
+		FederationId:      c.FederationID,
+		ExternalSubjectId: c.Workload,
+		CreatedAt:         protoTime(c.CreatedAt),
 	}
 }

@@ -61,18 +61,18 @@ type federationFields interface {
 	GetSecuritySettings() *samlv1.FederationSecuritySettings
 }
 
-func coreFederation(r federationFields) core.Federation {
+func coreFederation(f federationFields) core.Federation {
 	return core.Federation{
-		About:       core.About{Name: r.GetName(), Description: r.GetDescription(), Labels: r.GetLabels()},
-		CreateUsers: r.GetAutoCreateAccountOnLogin(),
-		IgnoreCase:  r.GetCaseInsensitiveNameIds(),
+		About:       core.About{Name: f.GetName(), Description: f.GetDescription(), Labels: f.GetLabels()},
+		CreateUsers: f.GetAutoCreateAccountOnLogin(),
+		IgnoreCase:  f.GetCaseInsensitiveNameIds(),
 		SAML: core.SAMLSettings{
-			Issuer:              r.GetIssuer(),
-			URL:                 r.GetSsoUrl(),
-			Binding:             int32(r.GetSsoBinding()),
-			CookieMaxAge:        int64(r.GetCookieMaxAge().AsDuration()),
-			EncryptedAssertions: r.GetSecuritySettings().GetEncryptedAssertions(),
-			ForceAuthentication: r.GetSecuritySettings().GetForceAuthn(),
+			Issuer:              f.GetIssuer(),
+			URL:                 f.GetSsoUrl(),
+			Binding:             int32(f.GetSsoBinding()),
+			CookieMaxAge:        int64(f.GetCookieMaxAge().AsDuration()),
+			EncryptedAssertions: f.GetSecuritySettings().GetEncryptedAssertions(),
+			ForceAuthentication: f.GetSecuritySettings().GetForceAuthn(),
 		},
 	}
 }

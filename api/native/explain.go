@@ -184,24 +184,24 @@ func decisionTimeOf(t *timestamppb.Timestamp, c authz.Consistency) (int64, error
 
 // protoStep converts a step of an explanation, with its children, to a message. The constants for
 // kinds and outcomes have the same numbers in package authz and in the .proto files.
-func protoStep(t *authz.Step) *pembav1.ExplainStep {
+func protoStep(step *authz.Step) *pembav1.ExplainStep {
 	n := &pembav1.ExplainStep{
-		Kind:           pembav1.ExplainStep_Kind(t.Kind),
-		Outcome:        pembav1.ExplainStep_Outcome(t.Outcome),
-		Relation:       t.Relation,
-		Text:           t.Text,
-		Expired:        t.Expired,
-		Contextual:     t.Contextual,
-		MissingContext: t.Missing,
-		ErrorMessage:   t.Err,
-		Message:        t.Note,
+		Kind:           pembav1.ExplainStep_Kind(step.Kind),
+		Outcome:        pembav1.ExplainStep_Outcome(step.Outcome),
+		Relation:       step.Relation,
+		Text:           step.Text,
+		Expired:        step.Expired,
+		Contextual:     step.Contextual,
+		MissingContext: step.Missing,
+		ErrorMessage:   step.Err,
+		Message:        step.Note,
 	}
-	if t.Object.Type != "" {
-		n.Object = tuplepb.Object(t.Object)
+	if step.Object.Type != "" {
+		n.Object = tuplepb.Object(step.Object)
 	}
-	n.Tuple = protoTupleOrNil(t.Tuple)
-	n.Caveat = protoCaveatEvaluation(t.Caveat)
-	for _, c := range t.Children {
+	n.Tuple = protoTupleOrNil(step.Tuple)
+	n.Caveat = protoCaveatEvaluation(step.Caveat)
+	for _, c := range step.Children {
 		n.Children = append(n.Children, protoStep(c))
 	}
 	return n
@@ -273,15 +273,15 @@ func protoPaths(e *authz.ExplainResult, paths []authz.Path) []*pembav1.ExplainSu
 	return out
 }
 
-func protoRemedy(m *authz.Remedy) *pembav1.Remedy {
+func protoRemedy(remedy *authz.Remedy) *pembav1.Remedy {
 	p := &pembav1.Remedy{
-		Impacts:           protoImpact(&m.Impact),
-		Complete:          m.Impact.IsComplete(),
-		Text:              m.Text(),
-		OtherSubjectCount: clampInt32(m.OtherSubjects),
-		OtherObjectCount:  clampInt32(m.OtherObjects),
+		Impacts:           protoImpact(&remedy.Impact),
+		Complete:          remedy.Impact.IsComplete(),
+		Text:              remedy.Text(),
+		OtherSubjectCount: clampInt32(remedy.OtherSubjects),
+		OtherObjectCount:  clampInt32(remedy.OtherObjects),
 	}
-	for _, t := range m.Changes {
+	for _, t := range remedy.Changes {
 		if authz.IsDeletion(t) {
 			p.Deletions = append(p.Deletions, tuplepb.Tuple(t.Tuple))
 		} else {

@@ -81,10 +81,10 @@ func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteR
 	return reply, nil
 }
 
-func protoImpact(r *authz.Impact) []*pembav1.PermissionImpact {
+func protoImpact(impact *authz.Impact) []*pembav1.PermissionImpact {
 	var out []*pembav1.PermissionImpact
-	for i, p := range r.Permissions {
-		single := authz.Impact{Permissions: r.Permissions[i : i+1]}
+	for i, p := range impact.Permissions {
+		single := authz.Impact{Permissions: impact.Permissions[i : i+1]}
 		out = append(out, &pembav1.PermissionImpact{
 			Type:             p.Type,
 			Permission:       p.Name,

@@ -39,9 +39,9 @@ func sendList[R any](ctx context.Context, list *authz.List, request listRequest,
 	var n authz.ListCount
 	var part listPart[R]
 	var sendErr error
-	err := list.Each(ctx, func(r authz.Listed) bool {
-		n.Add(&r)
-		fill(part.add(), r)
+	err := list.Each(ctx, func(listed authz.Listed) bool {
+		n.Add(&listed)
+		fill(part.add(), listed)
 		// Hold back the last result of a page for the final message, whose cursor tells the client whether
 		// more results follow.
 		if part.isFull() && n.Results != int64(request.GetLimit()) {
@@ -92,25 +92,25 @@ func (p *listPart[R]) take() []*R {
 	return results
 }
 
-func (s *permissionServer) fillObject(out *pembav1.ListedObject, r authz.Listed) {
-	if r.Err != nil {
-		*out = pembav1.ListedObject{Id: r.ID, Error: s.itemError("", r.Err)}
+func (s *permissionServer) fillObject(out *pembav1.ListedObject, listed authz.Listed) {
+	if listed.Err != nil {
+		*out = pembav1.ListedObject{Id: listed.ID, Error: s.itemError("", listed.Err)}
 		return
 	}
-	out.Id = r.ID
-	out.Decision = decisionOf(r.Decision)
-	out.MissingContext = r.Missing
+	out.Id = listed.ID
+	out.Decision = decisionOf(listed.Decision)
+	out.MissingContext = listed.Missing
 	out.Error = nil
 }
 
-func (s *permissionServer) fillSubject(out *pembav1.ListedSubject, r authz.Listed) {
-	if r.Err != nil {
-		*out = pembav1.ListedSubject{Id: r.ID, Error: s.itemError("", r.Err), ExcludedIds: r.Excluded}
+func (s *permissionServer) fillSubject(out *pembav1.ListedSubject, listed authz.Listed) {
+	if listed.Err != nil {
+		*out = pembav1.ListedSubject{Id: listed.ID, Error: s.itemError("", listed.Err), ExcludedIds: listed.Excluded}
 		return
 	}
-	out.Id = r.ID
-	out.ExcludedIds = r.Excluded
-	out.Decision = decisionOf(r.Decision)
-	out.MissingContext = r.Missing
+	out.Id = listed.ID
+	out.ExcludedIds = listed.Excluded
+	out.Decision = decisionOf(listed.Decision)
+	out.MissingContext = listed.Missing
 	out.Error = nil
 }

@@ -100,6 +100,6 @@ func (s *tenantServer) SetTenantQuota(ctx context.Context, r *pembav1.SetTenantQ
 	return &pembav1.SetTenantQuotaResponse{Quota: protoQuota(limit)}, nil
 }
 
-func protoQuota(l authz.TenantQuota) *pembav1.TenantQuota {
-	return &pembav1.TenantQuota{SizeBytes: l.Size, MaxSizeBytes: max(l.MaxSize, 0), IsDefault: l.IsDefault}
+func protoQuota(quota authz.TenantQuota) *pembav1.TenantQuota {
+	return &pembav1.TenantQuota{SizeBytes: quota.Size, MaxSizeBytes: max(quota.MaxSize, 0), IsDefault: quota.IsDefault}
 }

@@ -40,8 +40,13 @@ func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pemb
 	return &pembav1.WriteResponse{ConsistencyToken: result.Token, Counts: protoCounts(result.Counts)}, nil
 }
 
-func protoCounts(n authz.WriteCounts) *pembav1.WriteCounts {
-	return &pembav1.WriteCounts{Created: uint64(n.Created), Changed: uint64(n.Changed), Deleted: uint64(n.Deleted), Unchanged: uint64(n.Unchanged)}
+func protoCounts(counts authz.WriteCounts) *pembav1.WriteCounts {
+	return &pembav1.WriteCounts{
+		Created:   uint64(counts.Created),
+		Changed:   uint64(counts.Changed),
+		Deleted:   uint64(counts.Deleted),
+		Unchanged: uint64(counts.Unchanged),
+	}
 }
 
 // OrderUpdates assigns each update to a step, so that a client can split a large change into several

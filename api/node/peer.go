@@ -132,12 +132,12 @@ type proposals struct {
 	stream grpc.BidiStreamingClient[nodev1.ProposeRequest, nodev1.ProposeResponse]
 }
 
-func (s proposals) Send(b cluster.Batch) error {
-	return s.stream.Send(&nodev1.ProposeRequest{Entry: b.Entry, Sender: b.Sender, GroupId: b.ID, Timestamp: b.Timestamp})
+func (p proposals) Send(b cluster.Batch) error {
+	return p.stream.Send(&nodev1.ProposeRequest{Entry: b.Entry, Sender: b.Sender, GroupId: b.ID, Timestamp: b.Timestamp})
 }
 
-func (s proposals) Recv() ([]cluster.Result, error) {
-	reply, err := s.stream.Recv()
+func (p proposals) Recv() ([]cluster.Result, error) {
+	reply, err := p.stream.Recv()
 	if err != nil {
 		return nil, err
 	}

@@ -80,20 +80,20 @@ func diskReportIn(r *nodev1.DiskResponse) cluster.DiskReport {
 	}
 }
 
-func nodeInfoOut(s cluster.NodeInfo) *nodev1.DiscoverResponse {
+func nodeInfoOut(info cluster.NodeInfo) *nodev1.DiscoverResponse {
 	return &nodev1.DiscoverResponse{
-		NodeId:          s.NodeID,
-		DiskId:          s.DiskID,
-		Address:         s.Addr,
-		Stage:           string(s.Stage),
-		ClusterId:       s.ClusterID,
-		BootstrapExpect: int32(s.Expect),
-		FeatureLevel:    int32(s.Level),
-		LeaderAddress:   s.Leader,
-		ProposerId:      s.Proposer,
-		RecoveryEpoch:   s.RecoveryEpoch,
-		Starting:        s.Starting,
-		ProcessId:       s.Process,
+		NodeId:          info.NodeID,
+		DiskId:          info.DiskID,
+		Address:         info.Addr,
+		Stage:           string(info.Stage),
+		ClusterId:       info.ClusterID,
+		BootstrapExpect: int32(info.Expect),
+		FeatureLevel:    int32(info.Level),
+		LeaderAddress:   info.Leader,
+		ProposerId:      info.Proposer,
+		RecoveryEpoch:   info.RecoveryEpoch,
+		Starting:        info.Starting,
+		ProcessId:       info.Process,
 	}
 }
 
@@ -113,20 +113,20 @@ type nodeInfo interface {
 	GetProcessId() string
 }
 
-func nodeInfoIn(r nodeInfo) cluster.NodeInfo {
+func nodeInfoIn(info nodeInfo) cluster.NodeInfo {
 	return cluster.NodeInfo{
-		NodeID:        r.GetNodeId(),
-		DiskID:        r.GetDiskId(),
-		Addr:          r.GetAddress(),
-		Stage:         cluster.Stage(r.GetStage()),
-		ClusterID:     r.GetClusterId(),
-		Expect:        int(r.GetBootstrapExpect()),
-		Level:         int(r.GetFeatureLevel()),
-		Leader:        r.GetLeaderAddress(),
-		Proposer:      r.GetProposerId(),
-		RecoveryEpoch: r.GetRecoveryEpoch(),
-		Starting:      r.GetStarting(),
-		Process:       r.GetProcessId(),
+		NodeID:        info.GetNodeId(),
+		DiskID:        info.GetDiskId(),
+		Addr:          info.GetAddress(),
+		Stage:         cluster.Stage(info.GetStage()),
+		ClusterID:     info.GetClusterId(),
+		Expect:        int(info.GetBootstrapExpect()),
+		Level:         int(info.GetFeatureLevel()),
+		Leader:        info.GetLeaderAddress(),
+		Proposer:      info.GetProposerId(),
+		RecoveryEpoch: info.GetRecoveryEpoch(),
+		Starting:      info.GetStarting(),
+		Process:       info.GetProcessId(),
 	}
 }
 

@@ -112,12 +112,12 @@ func codeOf(e *authz.Error) errorCode {
 	return cmp.Or(byCode[e.Code()], internalError)
 }
 
-// withCode returns a copy of e that is reported with the OpenFGA code n. It is needed because OpenFGA uses
+// withCode returns a copy of e that is reported with the given OpenFGA code. It is needed because OpenFGA uses
 // different codes for the same error in different methods. The audit trail and the metrics still see pemba's
 // own reason.
-func withCode(e *authz.Error, n errorCode) *authz.Error {
+func withCode(e *authz.Error, code errorCode) *authz.Error {
 	coded := *e
-	coded.Err = codedError{n, e.Err}
+	coded.Err = codedError{code, e.Err}
 	return &coded
 }
 

@@ -91,13 +91,13 @@ func WriteError(w http.ResponseWriter, _ *http.Request, e *authz.Error) {
 	writeError(w, codeOf(e), messageOf(e))
 }
 
-func writeError(w http.ResponseWriter, n errorCode, message string) {
-	if n.httpStatus() == http.StatusUnauthorized {
+func writeError(w http.ResponseWriter, code errorCode, message string) {
+	if code.httpStatus() == http.StatusUnauthorized {
 		w.Header().Set("WWW-Authenticate", "Bearer")
 	}
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(n.httpStatus())
+	w.WriteHeader(code.httpStatus())
 	encoder := json.NewEncoder(w)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(map[string]string{"code": n.Error(), "message": message}) // fails only if the client is gone
+	_ = encoder.Encode(map[string]string{"code": code.Error(), "message": message}) // fails only if the client is gone
 }

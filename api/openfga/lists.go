@@ -147,25 +147,25 @@ func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.L
 	return out, listError(err)
 }
 
-func listUsersOf(ctx context.Context, r *fga.ListUsersRequest) (q authz.ListSubjectsRequest, err *authz.Error) {
-	q.Contextual, err = contextualOf(ctx, r.GetContextualTuples())
+func listUsersOf(ctx context.Context, r *fga.ListUsersRequest) (request authz.ListSubjectsRequest, err *authz.Error) {
+	request.Contextual, err = contextualOf(ctx, r.GetContextualTuples())
 	if err != nil {
-		return q, err
+		return request, err
 	}
 	if err := validate(r); err != nil {
-		return q, err
+		return request, err
 	}
 	filter := r.GetUserFilters()[0]
-	q.Object = tuple.Object{Type: r.GetObject().GetType(), ID: r.GetObject().GetId()}
-	q.Permission = r.GetRelation()
-	q.Include = authz.IncludeAll
-	q.Type = filter.GetType()
-	q.Relation = filter.GetRelation()
-	if q.Relation == tuple.NonUserset {
-		return q, invalid("user_filters[0].relation", q.Relation, "omit it to list users that are not usersets")
+	request.Object = tuple.Object{Type: r.GetObject().GetType(), ID: r.GetObject().GetId()}
+	request.Permission = r.GetRelation()
+	request.Include = authz.IncludeAll
+	request.Type = filter.GetType()
+	request.Relation = filter.GetRelation()
+	if request.Relation == tuple.NonUserset {
+		return request, invalid("user_filters[0].relation", request.Relation, "omit it to list users that are not usersets")
 	}
-	q.Context, err = contextOf("context", r.GetContext())
-	return q, err
+	request.Context, err = contextOf("context", r.GetContext())
+	return request, err
 }
 
 // eachAllowed calls yield with the ID of each allowed result in the list. It returns an error if a result is

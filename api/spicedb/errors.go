@@ -246,12 +246,12 @@ func refineNotAllowed(e *schema.NotAllowedError, metadata map[string]string) err
 }
 
 // Error implements error, so that withMapping can store a mapping as the cause of an *authz.Error.
-func (r errorMapping) Error() string { return r.reason.String() }
+func (m errorMapping) Error() string { return m.reason.String() }
 
-// withMapping returns a copy of e that is reported with the code and reason in r, overriding errorTable.
-func withMapping(e *authz.Error, r errorMapping) *authz.Error {
+// withMapping returns a copy of e that is reported with the code and reason in m, overriding errorTable.
+func withMapping(e *authz.Error, m errorMapping) *authz.Error {
 	out := *e
-	out.Err = r
+	out.Err = m
 	return &out
 }
 
@@ -283,7 +283,7 @@ func invalidValue(field string, err error) error {
 
 // tooMany returns the error for a request that has too many elements. The noun is "update", "precondition",
 // "check" or "filter".
-func tooMany(r errorMapping, noun string, n, limit int) error {
+func tooMany(m errorMapping, noun string, n, limit int) error {
 	e := &authz.Error{
 		Reason:   apierr.RequestTooLarge,
 		Detail:   apierr.LimitItemCount,
@@ -291,7 +291,7 @@ func tooMany(r errorMapping, noun string, n, limit int) error {
 		Fix:      fmt.Sprintf("send at most %d at a time", limit),
 		Metadata: map[string]string{noun + "_count": strconv.Itoa(n), "maximum_" + noun + "s_allowed": strconv.Itoa(limit)},
 	}
-	return withMapping(e, r)
+	return withMapping(e, m)
 }
 
 // responseTooLarge returns the error for a response message that would exceed maxMessageBytes.

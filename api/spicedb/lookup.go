@@ -28,10 +28,10 @@ func lookupPermissionship(d authz.Decision) v1.LookupPermissionship {
 // fails or a result cannot be evaluated.
 func eachListed(stream grpc.ServerStream, list *authz.List, use func(authz.Listed) error) error {
 	var failed error
-	err := list.Each(stream.Context(), func(r authz.Listed) bool {
-		failed = r.Err
+	err := list.Each(stream.Context(), func(listed authz.Listed) bool {
+		failed = listed.Err
 		if failed == nil {
-			failed = use(r)
+			failed = use(listed)
 		}
 		return failed == nil
 	})
@@ -63,11 +63,11 @@ func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream 
 
 	reply := &v1.LookupResourcesResponse{LookedUpAt: &v1.ZedToken{Token: list.Token}, AfterResultCursor: &v1.Cursor{}}
 	batch := guard.NewBatch(stream)
-	err = eachListed(stream, list, func(r authz.Listed) error {
-		reply.ResourceObjectId = r.ID
+	err = eachListed(stream, list, func(listed authz.Listed) error {
+		reply.ResourceObjectId = listed.ID
 		reply.AfterResultCursor.Token = list.CursorAfter()
-		reply.Permissionship = lookupPermissionship(r.Decision)
-		reply.PartialCaveatInfo = partialInfo(r.Decision, r.Missing)
+		reply.Permissionship = lookupPermissionship(listed.Decision)
+		reply.PartialCaveatInfo = partialInfo(listed.Decision, listed.Missing)
 		return batch.Send(reply)
 	})
 	return cmp.Or(err, batch.Flush())
@@ -82,8 +82,8 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 	}
 
 	batch := guard.NewBatch(stream)
-	send := func(r authz.Listed, excluded []*v1.ResolvedSubject) error {
-		return batch.Send(subjectResponse(list.Token, resolvedSubject(r), excluded))
+	send := func(listed authz.Listed, excluded []*v1.ResolvedSubject) error {
+		return batch.Send(subjectResponse(list.Token, resolvedSubject(listed), excluded))
 	}
 
 	var (
@@ -148,8 +148,12 @@ func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSu
 	return s.service.ListSubjects(stream.Context(), tenantName, request)
 }
 
-func resolvedSubject(r authz.Listed) *v1.ResolvedSubject {
-	return &v1.ResolvedSubject{SubjectObjectId: r.ID, Permissionship: lookupPermissionship(r.Decision), PartialCaveatInfo: partialInfo(r.Decision, r.Missing)}
+func resolvedSubject(listed authz.Listed) *v1.ResolvedSubject {
+	return &v1.ResolvedSubject{
+		SubjectObjectId:   listed.ID,
+		Permissionship:    lookupPermissionship(listed.Decision),
+		PartialCaveatInfo: partialInfo(listed.Decision, listed.Missing),
+	}
 }
 
 // subjectResponse returns the response for one subject. It also sets the deprecated fields, because

@@ -11,19 +11,19 @@ import (
 // markerOf returns the phrase that applications search for in SpiceDB's message for e, or "" if there is
 // none. Such phrases are effectively part of the API. Errors that exist only in pemba never get a phrase. The
 // mapping and the metadata must come from the refine function.
-func markerOf(e *authz.Error, r errorMapping, metadata map[string]string) string {
+func markerOf(e *authz.Error, m errorMapping, metadata map[string]string) string {
 	switch {
-	case r == noSchemaToRead:
+	case m == noSchemaToRead:
 		// Applications search for both spellings.
 		return "No schema has been defined (no schema has been defined)"
 	case e.Reason == apierr.SchemaNotFound:
 		// SpiceDB's message also names the request's first type, but e does not record it.
 		return "object definition not found"
-	case r == mappingOf(apierr.TypeNotFound):
+	case m == mappingOf(apierr.TypeNotFound):
 		return fmt.Sprintf("object definition `%s` not found", metadata["definition_name"])
-	case r == mappingOf(apierr.RelationNotFound):
+	case m == mappingOf(apierr.RelationNotFound):
 		return fmt.Sprintf("relation/permission `%s` not found under definition `%s`", metadata["relation_or_permission_name"], metadata["definition_name"])
-	case r == mappingOf(apierr.TupleAlreadyExists):
+	case m == mappingOf(apierr.TupleAlreadyExists):
 		return fmt.Sprintf("could not CREATE relationship `%s`, as it already existed", guard.Truncate(e.Value, maxErrorText/2))
 	case metadata["precondition_operation"] != "":
 		// This metadata entry is set only if a precondition in the request has failed.

@@ -75,13 +75,13 @@ func elementPath(field string, i int) string { return field + "[" + strconv.Itoa
 
 // filterOf converts and validates a filter, which must not be empty. Errors use the field argument as the
 // filter's path in the request.
-func filterOf(field string, p *v1.RelationshipFilter) (tuple.Filter, error) {
-	subject := p.GetOptionalSubjectFilter()
+func filterOf(field string, filter *v1.RelationshipFilter) (tuple.Filter, error) {
+	subject := filter.GetOptionalSubjectFilter()
 	f := tuple.Filter{
-		Type:            p.GetResourceType(),
-		ID:              p.GetOptionalResourceId(),
-		IDPrefix:        p.GetOptionalResourceIdPrefix(),
-		Relation:        p.GetOptionalRelation(),
+		Type:            filter.GetResourceType(),
+		ID:              filter.GetOptionalResourceId(),
+		IDPrefix:        filter.GetOptionalResourceIdPrefix(),
+		Relation:        filter.GetOptionalRelation(),
 		SubjectType:     subject.GetSubjectType(),
 		SubjectID:       subject.GetOptionalSubjectId(),
 		SubjectRelation: subject.GetOptionalRelation().GetRelation(),
@@ -91,7 +91,7 @@ func filterOf(field string, p *v1.RelationshipFilter) (tuple.Filter, error) {
 		f.SubjectRelation = tuple.NonUserset
 	}
 	switch {
-	case len(p.ProtoReflect().GetUnknown())+len(subject.ProtoReflect().GetUnknown()) > 0:
+	case len(filter.ProtoReflect().GetUnknown())+len(subject.ProtoReflect().GetUnknown()) > 0:
 		// Ignoring an unknown field could make the filter select more than the client intended.
 		return f, invalid(field+".filter", "the filter has a field of a later version of the API", "omit it, or upgrade the server")
 	case subject != nil && f.SubjectType == "":

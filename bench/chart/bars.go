@@ -28,7 +28,7 @@ type Group struct {
 }
 
 // SVG returns the drawing. There must be at least one value.
-func (c Bars) SVG() string {
+func (bars Bars) SVG() string {
 	// All sizes are in pixels.
 	const (
 		bar = 17.0 // the height of a bar
@@ -39,7 +39,7 @@ func (c Bars) SVG() string {
 	left := 150.0
 	right := 70.0
 	legend := 150.0
-	if c.IsNarrow {
+	if bars.IsNarrow {
 		width = 400
 		left = 116
 		right = 54
@@ -47,34 +47,34 @@ func (c Bars) SVG() string {
 	}
 
 	origin := 1.0
-	if c.Axis.IsLinear {
+	if bars.Axis.IsLinear {
 		origin = 0
 	}
 	values := []float64{origin}
-	for _, g := range c.Groups {
+	for _, g := range bars.Groups {
 		for _, v := range g.Values {
 			values = append(values, max(v, origin))
 		}
 	}
 
 	top := 40.0
-	if len(c.Names) > 1 {
+	if len(bars.Names) > 1 {
 		top += 20
 	}
-	step := bar*float64(len(c.Names)) + gap
-	bottom := top + step*float64(len(c.Groups))
-	b := begin(c.Title, width, bottom+40)
+	step := bar*float64(len(bars.Names)) + gap
+	bottom := top + step*float64(len(bars.Groups))
+	b := begin(bars.Title, width, bottom+40)
 
 	// Draw the axis.
-	x, ticks := c.Axis.fit(values, left, width-right)
+	x, ticks := bars.Axis.fit(values, left, width-right)
 	for _, t := range ticks {
 		b.grid(x(t.At), top-4, x(t.At), bottom)
 		b.text(x(t.At), bottom+14, "middle", t.Text)
 	}
-	b.text((left+width-right)/2, bottom+32, "middle", c.Axis.Label)
+	b.text((left+width-right)/2, bottom+32, "middle", bars.Axis.Label)
 
-	if len(c.Names) > 1 {
-		for i, name := range c.Names {
+	if len(bars.Names) > 1 {
+		for i, name := range bars.Names {
 			b.bar(legend, 34, 11, 11, colors[i%len(colors)])
 			b.text(legend+16, 44, "start", name)
 			legend += 32 + characterWidth*float64(len(name))
@@ -82,7 +82,7 @@ func (c Bars) SVG() string {
 	}
 
 	// Draw the bars, each with its value at its end.
-	for k, g := range c.Groups {
+	for k, g := range bars.Groups {
 		y := top + step*float64(k)
 		lines := strings.Split(g.Name, "\n")
 		for i, line := range lines {
@@ -96,7 +96,7 @@ func (c Bars) SVG() string {
 			}
 			end := x(max(v, origin))
 			b.bar(left, y+bar*float64(i), end-left, bar-2, colors[(g.Color+i)%len(colors)])
-			b.text(end+5, y+bar*float64(i)+12, "start", c.Format(v))
+			b.text(end+5, y+bar*float64(i)+12, "start", bars.Format(v))
 		}
 	}
 	return b.end()

@@ -45,8 +45,8 @@ func measureCache(ctx context.Context, p *publisher, s *results.Section) error {
 		"|---|---|---:|---:|---:|---:|---:|---:|\n",
 		numfmt.Thousands(float64(p.setting.peerTuples)), matchupCallers, singleChecks.requestsPerWrite, batchChecks.requestsPerWrite, pageSize, cacheAgreed)
 	for _, w := range saasWorkloads {
-		m := cacheComparison{publisher: p, company: newSaaSCompany(w, teams)}
-		if err := m.run(ctx, s); err != nil {
+		cc := cacheComparison{publisher: p, company: newSaaSCompany(w, teams)}
+		if err := cc.run(ctx, s); err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
 	}
@@ -61,33 +61,33 @@ type cacheComparison struct {
 }
 
 // run starts the two nodes, and adds the workload's rows to s.
-func (m *cacheComparison) run(ctx context.Context, s *results.Section) (err error) {
-	c := &comparison{options: m.options}
+func (cc *cacheComparison) run(ctx context.Context, s *results.Section) (err error) {
+	c := &comparison{options: cc.options}
 	defer func() { err = errors.Join(err, c.end(ctx)) }()
-	if m.on, err = c.startSaaS(ctx, m.company); err != nil {
+	if cc.on, err = c.startSaaS(ctx, cc.company); err != nil {
 		return err
 	}
-	if m.off, err = c.startSaaS(ctx, m.company, "--cache-size", "0"); err != nil {
+	if cc.off, err = c.startSaaS(ctx, cc.company, "--cache-size", "0"); err != nil {
 		return err
 	}
 	// The tuples would slow down the load generator's garbage collector.
-	m.company.tuples = nil
+	cc.company.tuples = nil
 
-	warmUp := m.draw(batchChecks, m.setting.peerTuples)
-	if _, err := warmUp.send(ctx, m.on); err != nil {
+	warmUp := cc.draw(batchChecks, cc.setting.peerTuples)
+	if _, err := warmUp.send(ctx, cc.on); err != nil {
 		return err
 	}
 	// The other node has no cache to fill, but it needs the same writes.
 	warmUp.requests = warmUp.requests[:len(warmUp.writes)]
-	if _, err := warmUp.send(ctx, m.off); err != nil {
+	if _, err := warmUp.send(ctx, cc.off); err != nil {
 		return err
 	}
-	if !m.company.hasPages {
-		if err := m.measure(ctx, s, singleChecks, m.setting.peerTuples/50); err != nil {
+	if !cc.company.hasPages {
+		if err := cc.measure(ctx, s, singleChecks, cc.setting.peerTuples/50); err != nil {
 			return err
 		}
 	}
-	return m.measure(ctx, s, batchChecks, 4*m.setting.peerTuples/50)
+	return cc.measure(ctx, s, batchChecks, 4*cc.setting.peerTuples/50)
 }
 
 // startSaaS starts a node with the company's schema and tuples. It runs until c.end is called.
@@ -119,20 +119,20 @@ func (c *comparison) startSaaS(ctx context.Context, company *saasCompany, flags 
 
 // measure runs rounds of n checks on both nodes, and adds a row to s. The full setting runs at least seven
 // rounds. Fast workloads run more, because short rounds vary more.
-func (m *cacheComparison) measure(ctx context.Context, s *results.Section, load cacheLoad, n int) error {
+func (cc *cacheComparison) measure(ctx context.Context, s *results.Section, load cacheLoad, n int) error {
 	type tally struct {
 		figures
 		server        *pembaServer
 		seconds, work float64
 	}
-	on, off := &tally{server: m.on}, &tally{server: m.off}
+	on, off := &tally{server: cc.on}, &tally{server: cc.off}
 	order := []*tally{on, off}
 
-	minRounds := 2*m.setting.rounds + 1
-	end := time.Now().Add(time.Duration(minRounds) * m.setting.duration)
+	minRounds := 2*cc.setting.rounds + 1
+	end := time.Now().Add(time.Duration(minRounds) * cc.setting.duration)
 	for len(on.Rounds) < minRounds || time.Now().Before(end) {
 		// Every round draws new checks, because replaying a list would favor the cache.
-		round := m.draw(load, n)
+		round := cc.draw(load, n)
 		for _, t := range order {
 			start := time.Now()
 			all, err := round.send(ctx, t.server)
@@ -149,12 +149,12 @@ func (m *cacheComparison) measure(ctx context.Context, s *results.Section, load 
 		}
 
 		slices.Reverse(order)
-		if err := m.compareDecisions(ctx, load); err != nil {
+		if err := cc.compareDecisions(ctx, load); err != nil {
 			return err
 		}
 	}
 
-	name := m.company.name
+	name := cc.company.name
 	checks := float64(n * len(on.Rounds))
 	ratio := on.ratio(&off.figures)
 	s.Text += fmt.Sprintf("| %s | %s | %d | %s | %s | %.2f | %.0f | %.0f |\n", name, load.op, len(on.Rounds),
@@ -165,11 +165,11 @@ func (m *cacheComparison) measure(ctx context.Context, s *results.Section, load 
 
 // compareDecisions returns an error unless both nodes make the same decisions. It sends no writes, because a
 // check could see a concurrent write on only one of the nodes.
-func (m *cacheComparison) compareDecisions(ctx context.Context, load cacheLoad) error {
-	checks := m.company.checks(cacheAgreed)
+func (cc *cacheComparison) compareDecisions(ctx context.Context, load cacheLoad) error {
+	checks := cc.company.checks(cacheAgreed)
 	sample := cacheRound{requests: slices.Collect(slices.Chunk(checks, load.checksPerRequest))}
-	on, errOn := sample.send(ctx, m.on)
-	off, errOff := sample.send(ctx, m.off)
+	on, errOn := sample.send(ctx, cc.on)
+	off, errOff := sample.send(ctx, cc.off)
 	if err := errors.Join(errOn, errOff); err != nil {
 		return err
 	}
@@ -189,10 +189,10 @@ type cacheRound struct {
 }
 
 // draw returns a round of n checks.
-func (m *cacheComparison) draw(load cacheLoad, n int) cacheRound {
-	r := cacheRound{requests: slices.Collect(slices.Chunk(m.company.checks(n), load.checksPerRequest))}
+func (cc *cacheComparison) draw(load cacheLoad, n int) cacheRound {
+	r := cacheRound{requests: slices.Collect(slices.Chunk(cc.company.checks(n), load.checksPerRequest))}
 	for range max(1, len(r.requests)/load.requestsPerWrite) {
-		r.writes = append(r.writes, m.company.write())
+		r.writes = append(r.writes, cc.company.write())
 	}
 	return r
 }

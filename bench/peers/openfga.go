@@ -25,33 +25,33 @@ type openFGA struct {
 
 func openOpenFGA(addr, token string, connections int, c consistency) (*openFGA, error) {
 	conns, err := dial(addr, token, connections)
-	s := &openFGA{conns: conns, level: fga.ConsistencyPreference_MINIMIZE_LATENCY}
+	o := &openFGA{conns: conns, level: fga.ConsistencyPreference_MINIMIZE_LATENCY}
 	if c == full {
-		s.level = fga.ConsistencyPreference_HIGHER_CONSISTENCY
+		o.level = fga.ConsistencyPreference_HIGHER_CONSISTENCY
 	}
-	return s, err
+	return o, err
 }
 
-func (s *openFGA) install(ctx context.Context, p *bench.Population) (time.Duration, error) {
-	if err := s.remove(ctx); err != nil {
+func (o *openFGA) install(ctx context.Context, p *bench.Population) (time.Duration, error) {
+	if err := o.remove(ctx); err != nil {
 		return 0, err
 	}
 	source, err := p.Schema()
 	if err != nil {
 		return 0, err
 	}
-	if err := s.create(ctx, source); err != nil {
+	if err := o.create(ctx, source); err != nil {
 		return 0, err
 	}
 	start := time.Now()
-	if err := s.load(ctx, p); err != nil {
+	if err := o.load(ctx, p); err != nil {
 		return 0, fmt.Errorf("write the tuples: %w", err)
 	}
 	return time.Since(start), nil
 }
 
-// create creates a store with the model of a schema, and makes s use it.
-func (s *openFGA) create(ctx context.Context, source string) error {
+// create creates a store with the model of a schema, and makes o use it.
+func (o *openFGA) create(ctx context.Context, source string) error {
 	parsed, err := schema.Parse(source)
 	if err != nil {
 		return err
@@ -60,21 +60,21 @@ func (s *openFGA) create(ctx context.Context, source string) error {
 	if err != nil {
 		return fmt.Errorf("translate the schema: %w", err)
 	}
-	client := fga.NewOpenFGAServiceClient(s.conns[0])
+	client := fga.NewOpenFGAServiceClient(o.conns[0])
 	store, err := client.CreateStore(ctx, &fga.CreateStoreRequest{Name: "bench-" + strconv.FormatInt(time.Now().UnixNano(), 36)})
 	if err != nil {
 		return fmt.Errorf("create a store: %w", err)
 	}
-	s.store = store.GetId()
+	o.store = store.GetId()
 	model, err := client.WriteAuthorizationModel(ctx, &fga.WriteAuthorizationModelRequest{
-		StoreId:         s.store,
+		StoreId:         o.store,
 		SchemaVersion:   "1.1",
 		TypeDefinitions: types,
 	})
 	if err != nil {
 		return fmt.Errorf("write the model: %w", err)
 	}
-	s.model = model.GetAuthorizationModelId()
+	o.model = model.GetAuthorizationModelId()
 	return nil
 }
 
@@ -85,13 +85,13 @@ const (
 	fgaWriters = 16
 )
 
-func (s *openFGA) load(ctx context.Context, p *bench.Population) error {
+func (o *openFGA) load(ctx context.Context, p *bench.Population) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	work := make(chan []tuple.Tuple)
 	var wg sync.WaitGroup
 	for i := range fgaWriters {
-		client := s.client(s.conns[i%len(s.conns)])
+		client := o.client(o.conns[i%len(o.conns)])
 		wg.Go(func() {
 			for batch := range work {
 				if err := client.Write(batch, nil)(ctx); err != nil {
@@ -111,28 +111,28 @@ func (s *openFGA) load(ctx context.Context, p *bench.Population) error {
 	return context.Cause(ctx)
 }
 
-func (s *openFGA) remove(ctx context.Context) error {
-	if s.store == "" {
+func (o *openFGA) remove(ctx context.Context) error {
+	if o.store == "" {
 		return nil
 	}
-	_, err := fga.NewOpenFGAServiceClient(s.conns[0]).DeleteStore(ctx, &fga.DeleteStoreRequest{StoreId: s.store})
+	_, err := fga.NewOpenFGAServiceClient(o.conns[0]).DeleteStore(ctx, &fga.DeleteStoreRequest{StoreId: o.store})
 	if err != nil {
-		return fmt.Errorf("delete store %s: %w", s.store, err)
+		return fmt.Errorf("delete store %s: %w", o.store, err)
 	}
-	s.store, s.model = "", ""
+	o.store, o.model = "", ""
 	return nil
 }
 
-func (s *openFGA) close() { closeAll(s.conns) }
+func (o *openFGA) close() { closeAll(o.conns) }
 
-func (s *openFGA) client(conn *grpc.ClientConn) *fgaClient {
-	return &fgaClient{s, fga.NewOpenFGAServiceClient(conn)}
+func (o *openFGA) client(conn *grpc.ClientConn) *fgaClient {
+	return &fgaClient{o, fga.NewOpenFGAServiceClient(conn)}
 }
 
-func (s *openFGA) clients() []bench.Client {
+func (o *openFGA) clients() []bench.Client {
 	var all []bench.Client
-	for _, conn := range s.conns {
-		all = append(all, s.client(conn))
+	for _, conn := range o.conns {
+		all = append(all, o.client(conn))
 	}
 	return all
 }

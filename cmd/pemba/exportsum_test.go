@@ -68,7 +68,8 @@ func TestImport_TakesAnEditedExportWithoutItsFirstLine(t *testing.T) {
 	} {
 		clear(s.stored)
 		code, _, stderr := pemba(c.text, "import", "-", "--addr", addr)
-		if (code == cli.ExitOK) != (c.stored > 0) || len(s.stored) != c.stored || (code != cli.ExitOK && !strings.Contains(stderr, "if you edited it, delete line ")) {
+		if (code == cli.ExitOK) != (c.stored > 0) || len(s.stored) != c.stored ||
+			(code != cli.ExitOK && !strings.Contains(stderr, "if you edited it, delete line ")) {
 			t.Errorf("%s: status %d, %s, %v", c.name, code, stderr, s.stored)
 		}
 	}

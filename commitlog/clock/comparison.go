@@ -36,28 +36,28 @@ func (c *Clock) Compare() *Comparison {
 
 // Add records the reading of one voter. Call it as soon as the reading arrives. If the local node is a voter,
 // add its own reading, too.
-func (p *Comparison) Add(r Reading) {
-	r = p.datedBack(r)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.readings = append(p.readings, r)
+func (comparison *Comparison) Add(r Reading) {
+	r = comparison.datedBack(r)
+	comparison.mu.Lock()
+	defer comparison.mu.Unlock()
+	comparison.readings = append(comparison.readings, r)
 }
 
 // datedBack adjusts a reading that has just arrived to the start of the comparison, by subtracting the
 // elapsed time. Network delay can only make the result earlier, so it cannot push a watermark too far ahead.
-func (p *Comparison) datedBack(r Reading) Reading {
-	_, mono := p.clock.source()
-	elapsed := max(mono-p.mono, 0)
+func (comparison *Comparison) datedBack(r Reading) Reading {
+	_, mono := comparison.clock.source()
+	elapsed := max(mono-comparison.mono, 0)
 	r.Wall -= elapsed
 	r.Watermark.Time = max(r.Watermark.Time-elapsed, 0)
 	return r
 }
 
 // HasMajority reports whether a majority has responded, given the total number of voters.
-func (p *Comparison) HasMajority(voters int) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.readings) > voters/2
+func (comparison *Comparison) HasMajority(voters int) bool {
+	comparison.mu.Lock()
+	defer comparison.mu.Unlock()
+	return len(comparison.readings) > voters/2
 }
 
 // End completes the comparison: it decides whether the local clock is trusted, and advances its watermark.
@@ -65,44 +65,44 @@ func (p *Comparison) HasMajority(voters int) bool {
 //
 // If the comparison took too long or the wall clock stepped during it, End requests another comparison and
 // returns false.
-func (p *Comparison) End(voters int) bool {
-	clock := p.clock
+func (comparison *Comparison) End(voters int) bool {
+	clock := comparison.clock
 	clock.mu.Lock()
 	defer clock.mu.Unlock()
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	comparison.mu.Lock()
+	defer comparison.mu.Unlock()
 
 	old := clock.verdict.Load()
-	next := &verdict{isFinal: true, skew: p.wall - p.mono, replaced: make(chan struct{})}
-	if wall, mono := clock.source(); !next.covers(wall, mono) || time.Duration(mono-p.mono) > maxComparisonTime {
+	next := &verdict{isFinal: true, skew: comparison.wall - comparison.mono, replaced: make(chan struct{})}
+	if wall, mono := clock.source(); !next.covers(wall, mono) || time.Duration(mono-comparison.mono) > maxComparisonTime {
 		clock.requestComparison()
 		return false
 	}
 
 	quorum := voters/2 + 1
-	if len(p.readings) >= quorum {
-		next.majority = p.followMajority(quorum)
+	if len(comparison.readings) >= quorum {
+		next.majority = comparison.followMajority(quorum)
 	} else {
 		clock.shown.pause()
-		if !clock.anchor.Load().hasGap(p.mono) {
+		if !clock.anchor.Load().hasGap(comparison.mono) {
 			next.majority = old.majority
 		}
 	}
 
-	own := p.datedBack(clock.Read())
-	agreeing := slices.IndexFunc(p.readings, func(r Reading) bool { return p.countAgreeing(r) >= quorum })
+	own := comparison.datedBack(clock.Read())
+	agreeing := slices.IndexFunc(comparison.readings, func(r Reading) bool { return comparison.countAgreeing(r) >= quorum })
 	switch {
-	case p.countAgreeing(own) >= quorum:
+	case comparison.countAgreeing(own) >= quorum:
 		next.problem = describeAhead(own)
 	case agreeing >= 0:
 		next.isOutvoted = true
-		next.problem = describeOutvoted(own, p.readings[agreeing])
+		next.problem = describeOutvoted(own, comparison.readings[agreeing])
 	case old.isOutvoted:
 		// Stay outvoted until a majority agrees with this clock. Losing a voter that disagreed does not make
 		// the clock right.
 		next.isOutvoted = true
 		next.problem = old.problem
-	case len(p.readings) >= quorum:
+	case len(comparison.readings) >= quorum:
 		next.problem = fmt.Sprintf("No majority of the voters' clocks agrees within %v, so things expire at different times on different nodes. "+
 			"Repair the time synchronization (NTP) of all machines.", Tolerance)
 	default:
@@ -113,7 +113,7 @@ func (p *Comparison) End(voters int) bool {
 	// Set a new anchor to pause or resume the watermark.
 	clock.advance(store.Watermark{})
 	a := *clock.anchor.Load()
-	a.seenAt = max(a.seenAt, p.mono)
+	a.seenAt = max(a.seenAt, comparison.mono)
 	clock.anchor.Store(&a)
 	close(old.replaced)
 	return true
@@ -122,22 +122,22 @@ func (p *Comparison) End(voters int) bool {
 // followMajority raises the watermark based on the readings of a majority, and returns the time that the
 // majority has reached. It adopts the majority's watermark, which lets a node catch up after its own
 // downtime. It also adopts a wall clock time that a majority has confirmed for CatchUpDelay. The caller must
-// hold p.mu and p.clock.mu.
-func (p *Comparison) followMajority(quorum int) *majority {
-	c := p.clock
+// hold comparison.mu and comparison.clock.mu.
+func (comparison *Comparison) followMajority(quorum int) *majority {
+	c := comparison.clock
 	switch a := c.anchor.Load(); {
-	case a.hasGap(p.mono) && quorum == 1:
+	case a.hasGap(comparison.mono) && quorum == 1:
 		// A sole voter cannot tell a suspension from a clock jump, so the watermark catches up only after
 		// CatchUpDelay.
 		c.shown = history{}
-	case a.hasGap(p.mono):
+	case a.hasGap(comparison.mono):
 		// Advance the watermark across the gap, but not beyond the time that a majority confirms.
-		w := a.watermarkAt(p.mono)
-		w.Time = min(w.Time, p.reachedBy(quorum, Reading.Time))
+		w := a.watermarkAt(comparison.mono)
+		w.Time = min(w.Time, comparison.reachedBy(quorum, Reading.Time))
 		c.advance(w)
 	}
 
-	slices.SortFunc(p.readings, func(a, b Reading) int {
+	slices.SortFunc(comparison.readings, func(a, b Reading) int {
 		if a.Watermark.Replaces(b.Watermark) {
 			return -1
 		}
@@ -146,20 +146,20 @@ func (p *Comparison) followMajority(quorum int) *majority {
 		}
 		return 0
 	})
-	c.advance(p.readings[quorum-1].Watermark)
+	c.advance(comparison.readings[quorum-1].Watermark)
 
-	wall := p.reachedBy(quorum, func(r Reading) int64 { return r.Wall })
-	if reached, ok := c.shown.add(wall, p.mono); ok {
+	wall := comparison.reachedBy(quorum, func(r Reading) int64 { return r.Wall })
+	if reached, ok := c.shown.add(wall, comparison.mono); ok {
 		c.advance(store.Watermark{Resets: c.Read().Watermark.Resets, Time: reached})
 	}
-	return &majority{Reading: Reading{Wall: wall, Watermark: p.readings[quorum-1].Watermark}, mono: p.mono, isAlone: quorum == 1}
+	return &majority{Reading: Reading{Wall: wall, Watermark: comparison.readings[quorum-1].Watermark}, mono: comparison.mono, isAlone: quorum == 1}
 }
 
 // reachedBy returns the latest time that a quorum of the readings has reached. It uses timeOf to extract the
 // time from each reading.
-func (p *Comparison) reachedBy(quorum int, timeOf func(Reading) int64) int64 {
-	times := make([]int64, len(p.readings))
-	for i, r := range p.readings {
+func (comparison *Comparison) reachedBy(quorum int, timeOf func(Reading) int64) int64 {
+	times := make([]int64, len(comparison.readings))
+	for i, r := range comparison.readings {
 		times[i] = timeOf(r)
 	}
 	slices.Sort(times)
@@ -168,9 +168,9 @@ func (p *Comparison) reachedBy(quorum int, timeOf func(Reading) int64) int64 {
 
 // countAgreeing returns the number of voters that agree with r. Both Reading.Wall and Reading.Time must be
 // within Tolerance.
-func (p *Comparison) countAgreeing(r Reading) int {
+func (comparison *Comparison) countAgreeing(r Reading) int {
 	count := 0
-	for _, other := range p.readings {
+	for _, other := range comparison.readings {
 		// While a reset is propagating, the watermarks are not comparable, so compare only the wall clocks.
 		isResetting := r.Watermark.Resets != other.Watermark.Resets
 		if isNear(r.Wall, other.Wall) && (isResetting || isNear(r.Time(), other.Time())) {

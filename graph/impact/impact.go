@@ -153,37 +153,37 @@ func rank(o graph.Outcome) int {
 }
 
 // add counts one access. It uses reservoir sampling to maintain a uniform sample of the given maximum size.
-func (s *Accesses) add(a Access, isNewObject, isNewSubject bool, examples int, random *rand.Rand) {
-	s.Count++
-	if s.Count == 1 {
-		s.SubjectType = a.Subject.Type
-	} else if s.SubjectType != a.Subject.Type {
-		s.SubjectType = ""
+func (as *Accesses) add(a Access, isNewObject, isNewSubject bool, examples int, random *rand.Rand) {
+	as.Count++
+	if as.Count == 1 {
+		as.SubjectType = a.Subject.Type
+	} else if as.SubjectType != a.Subject.Type {
+		as.SubjectType = ""
 	}
 
 	if isNewObject {
-		s.Objects++
+		as.Objects++
 	}
 	if isNewSubject {
-		s.Subjects++
+		as.Subjects++
 	}
-	s.HasWildcard = s.HasWildcard || a.Subject.IsWildcard()
+	as.HasWildcard = as.HasWildcard || a.Subject.IsWildcard()
 
-	if len(s.Sample) < examples {
-		s.Sample = append(s.Sample, a)
-	} else if i := random.IntN(s.Count); i < examples {
-		s.Sample[i] = a
+	if len(as.Sample) < examples {
+		as.Sample = append(as.Sample, a)
+	} else if i := random.IntN(as.Count); i < examples {
+		as.Sample[i] = a
 	}
 }
 
 // finish sorts the sample. If the comparison is incomplete, it clears the counts, because the true numbers
 // could be far higher.
-func (s *Accesses) finish(isComplete bool) {
-	slices.SortFunc(s.Sample, func(a, b Access) int {
+func (as *Accesses) finish(isComplete bool) {
+	slices.SortFunc(as.Sample, func(a, b Access) int {
 		return cmp.Or(strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Subject.Type, b.Subject.Type), strings.Compare(a.Subject.ID, b.Subject.ID))
 	})
 	if !isComplete {
-		*s = Accesses{Sample: s.Sample}
+		*as = Accesses{Sample: as.Sample}
 	}
 }
 

@@ -191,14 +191,14 @@ func (m *model) addTupleCauses(v store.View, q *Query) {
 	}
 }
 
-// IsNoop reports whether t would change nothing: it writes a tuple that is already stored in the same form,
+// IsNoop reports whether o would change nothing: it writes a tuple that is already stored in the same form,
 // or it deletes a tuple that does not exist or has expired.
-func IsNoop(v store.View, t graph.Override, now int64) bool {
-	old, exists := v.Stored(t.Key())
-	if t.Effect == graph.EffectHide {
+func IsNoop(v store.View, o graph.Override, now int64) bool {
+	old, exists := v.Stored(o.Key())
+	if o.Effect == graph.EffectHide {
 		return !exists || hasExpired(old, now)
 	}
-	return exists && old == t.Tuple
+	return exists && old == o.Tuple
 }
 
 func hasExpired(t tuple.Tuple, now int64) bool { return unixnano.HasPassed(t.ExpireTime, now) }

@@ -93,7 +93,7 @@ func CompareOverTime(ctx context.Context, v store.View, q Query) (*Result, error
 // returns the start of each such interval. If other tuples can expire, it also returns the interval's last
 // moment. A difference that appears and disappears between those two times is missed.
 func laterTimes(v store.View, q *Query) (times []int64) {
-	othersExpire := slices.ContainsFunc(q.Tuples, func(t graph.Override) bool { return t.Effect == graph.EffectWrite && t.ExpireTime.UnixNano() > q.Now })
+	othersExpire := slices.ContainsFunc(q.Tuples, func(o graph.Override) bool { return o.Effect == graph.EffectWrite && o.ExpireTime.UnixNano() > q.Now })
 	for traits := range v.Shapes() {
 		othersExpire = othersExpire || traits.Expiring
 	}

@@ -82,7 +82,7 @@ func (s *search) effects(changes []graph.Override) (effects Effects) {
 			case isObject && isPermission && isSubject:
 				// This is the intended effect.
 				return false
-			case !a.Subject.IsWildcard() && slices.ContainsFunc(changes, func(t graph.Override) bool { return t.Key() == key }):
+			case !a.Subject.IsWildcard() && slices.ContainsFunc(changes, func(override graph.Override) bool { return override.Key() == key }):
 				// This access is one of the remedy's own tuples.
 				return false
 			}

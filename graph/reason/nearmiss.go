@@ -196,10 +196,10 @@ func (f *finder) find(s *graph.Step, object tuple.Object, above []*graph.Step) {
 	}
 }
 
-// findInChild searches the child step c for near misses, if c is denied.
-func (f *finder) findInChild(c *graph.Step, object tuple.Object, above []*graph.Step) {
-	if c.Outcome == graph.OutcomeDenied {
-		f.find(c, object, above)
+// findInChild searches a child step for near misses, if it is denied.
+func (f *finder) findInChild(step *graph.Step, object tuple.Object, above []*graph.Step) {
+	if step.Outcome == graph.OutcomeDenied {
+		f.find(step, object, above)
 	}
 }
 
@@ -281,7 +281,7 @@ func isNear(a Access, gaps []gap, distance int) bool {
 		return distance == 0
 	}
 	wildcardDistance := len(a.Paths[0]) - 1 - distance
-	return !slices.ContainsFunc(gaps, func(l gap) bool { return len(l.tuples) > 0 && l.distance < wildcardDistance })
+	return !slices.ContainsFunc(gaps, func(g gap) bool { return len(g.tuples) > 0 && g.distance < wildcardDistance })
 }
 
 // findExpired looks for expired tuples of the subject that would give access if they were valid, and adds

@@ -179,7 +179,7 @@ func withOverrides(q *graph.Query, overrides []graph.Override) *graph.Query {
 	changed.Overrides = slices.Clone(q.Overrides)
 	for _, o := range overrides {
 		isTaken := slices.ContainsFunc(q.Contextual, func(t tuple.Tuple) bool { return t.Key() == o.Key() }) ||
-			slices.ContainsFunc(q.Overrides, func(t graph.Override) bool { return t.Key() == o.Key() })
+			slices.ContainsFunc(q.Overrides, func(override graph.Override) bool { return override.Key() == o.Key() })
 		if !isTaken {
 			changed.Overrides = append(changed.Overrides, o)
 		}

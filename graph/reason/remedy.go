@@ -91,37 +91,37 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 //   - For a very large change to the subject's own tuples, the number of permissions that it can affect.
 func (s *search) sortByHarm(remedies []Remedy, removesAccess bool) {
 	wide := s.graph.Thresholds().MaxCountedObjects + 1
-	harm := func(m Remedy) []int {
-		subjects := m.OtherSubjects
-		objects := m.OtherObjects
-		size := m.size()
-		isOwn := s.allNameSubject(m.Changes...)
+	harm := func(r Remedy) []int {
+		subjects := r.OtherSubjects
+		objects := r.OtherObjects
+		size := r.size()
+		isOwn := s.allNameSubject(r.Changes...)
 
 		// If the comparison is incomplete, assume that many subjects are affected. The exception is a change
 		// to the subject's own tuples, which rarely affects anybody else, unless the comparison has already
 		// found somebody.
-		if !m.Impact.IsComplete() && (subjects > 0 || !isOwn) {
+		if !r.Impact.IsComplete() && (subjects > 0 || !isOwn) {
 			subjects = math.MaxInt
 		}
 
 		reach := 0
-		if !m.Impact.IsComplete() || objects >= wide {
+		if !r.Impact.IsComplete() || objects >= wide {
 			objects = wide
 			size = 0
 			if isOwn {
-				reach = m.reach
+				reach = r.reach
 			}
 		}
 
 		changesGroup := 0
-		distance := s.distance(m.Changes)
+		distance := s.distance(r.Changes)
 		if removesAccess && !isOwn {
 			// Ignore the distance, so that these remedies keep their order along the path. That order is
 			// better, because a deletion nearer to the subject affects fewer other subjects.
 			changesGroup = 1
 			distance = 0
 		}
-		return []int{subjects, changesGroup, objects, size, distance, reach, len(m.Changes)}
+		return []int{subjects, changesGroup, objects, size, distance, reach, len(r.Changes)}
 	}
 
 	slices.SortStableFunc(remedies, func(a, b Remedy) int { return slices.Compare(harm(a), harm(b)) })
@@ -214,7 +214,7 @@ func (s *search) breadth(changes []graph.Override) int {
 	if !s.allNameSubject(changes...) {
 		n += 2
 	}
-	if slices.ContainsFunc(changes, func(t graph.Override) bool { return t.Object != s.query.Object }) {
+	if slices.ContainsFunc(changes, func(override graph.Override) bool { return override.Object != s.query.Object }) {
 		n++
 	}
 	return n
@@ -222,7 +222,7 @@ func (s *search) breadth(changes []graph.Override) int {
 
 // allNameSubject reports whether the subject of every tuple is the queried subject.
 func (s *search) allNameSubject(tuples ...graph.Override) bool {
-	return !slices.ContainsFunc(tuples, func(t graph.Override) bool { return t.Subject != s.query.Subjects[0] })
+	return !slices.ContainsFunc(tuples, func(override graph.Override) bool { return override.Subject != s.query.Subjects[0] })
 }
 
 // A search holds the state for finding remedies and computing their side effects, within a budget of reads.
@@ -316,7 +316,7 @@ func (s *search) find(r *Reason) (found [][]graph.Override) {
 					next = append(next, changes)
 				default:
 					found = append(found, changes)
-					if wanted == graph.Allowed || slices.ContainsFunc(changes, func(t graph.Override) bool { return t.Effect == graph.EffectHide }) {
+					if wanted == graph.Allowed || slices.ContainsFunc(changes, func(override graph.Override) bool { return override.Effect == graph.EffectHide }) {
 						hasAny = true
 						hasPersonal = hasPersonal || s.allNameSubject(changes...)
 					}
@@ -340,7 +340,7 @@ func (s *search) isRejected(changes []graph.Override) bool {
 // containsAny reports whether changes is a superset of one of the sets.
 func containsAny(changes []graph.Override, sets [][]graph.Override) bool {
 	return slices.ContainsFunc(sets, func(set []graph.Override) bool {
-		return !slices.ContainsFunc(set, func(t graph.Override) bool { return !slices.Contains(changes, t) })
+		return !slices.ContainsFunc(set, func(override graph.Override) bool { return !slices.Contains(changes, override) })
 	})
 }
 
@@ -396,14 +396,15 @@ type candidates struct {
 	tuples []graph.Override
 }
 
-// add adds t as a candidate. It replaces any earlier candidate with the same key, because later candidates
+// add adds override as a candidate. It replaces any earlier candidate with the same key, because later candidates
 // are more specific. The list is normally limited to MaxCandidates. The limit is doubled for tuples that name
 // both the queried subject and the queried object.
-func (c *candidates) add(t graph.Override) {
-	if i := slices.IndexFunc(c.tuples, func(other graph.Override) bool { return other.Key() == t.Key() }); i >= 0 {
-		c.tuples[i] = t
-	} else if limit := c.search.graph.Thresholds().MaxCandidates; len(c.tuples) < limit || (c.breadth([]graph.Override{t}) == 0 && len(c.tuples) < 2*limit) {
-		c.tuples = append(c.tuples, t)
+func (c *candidates) add(override graph.Override) {
+	if i := slices.IndexFunc(c.tuples, func(other graph.Override) bool { return other.Key() == override.Key() }); i >= 0 {
+		c.tuples[i] = override
+	} else if limit := c.search.graph.Thresholds().MaxCandidates; len(c.tuples) < limit ||
+		(c.breadth([]graph.Override{override}) == 0 && len(c.tuples) < 2*limit) {
+		c.tuples = append(c.tuples, override)
 	}
 }
 

@@ -53,19 +53,19 @@ func (t *text) remedies(r *Reason) {
 
 // brief is like String, but shortens a remedy that deletes many of the subject's own tuples. It lists the
 // changes that fit on a line, followed by the number of omitted changes.
-func (m *Remedy) brief() string {
-	text := m.String()
-	for n := len(m.Changes) - 1; len(m.Changes) > maxTuples && n > 0 && len(text) > lineWidth-2; n-- {
-		first := Remedy{Changes: m.Changes[:n]}
-		text = fmt.Sprintf("%s and %d more that begin a path", first.String(), len(m.Changes)-n)
+func (r *Remedy) brief() string {
+	text := r.String()
+	for n := len(r.Changes) - 1; len(r.Changes) > maxTuples && n > 0 && len(text) > lineWidth-2; n-- {
+		first := Remedy{Changes: r.Changes[:n]}
+		text = fmt.Sprintf("%s and %d more that begin a path", first.String(), len(r.Changes)-n)
 	}
 	return text
 }
 
 // String returns the changes, as in "delete page:salaries#restricted@user:*".
-func (m *Remedy) String() string {
-	parts := make([]string, len(m.Changes))
-	for i, t := range m.Changes {
+func (r *Remedy) String() string {
+	parts := make([]string, len(r.Changes))
+	for i, t := range r.Changes {
 		parts[i] = "add " + t.String()
 		if t.Effect == graph.EffectHide {
 			parts[i] = "delete " + t.Key().String()

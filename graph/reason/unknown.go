@@ -58,7 +58,7 @@ func FindUnknown(ctx context.Context, v store.View, q *graph.Query) []Unknown {
 func appears(ctx context.Context, v store.View, q *graph.Query, o tuple.Object) bool {
 	names := func(t tuple.Tuple) bool { return t.Object == o || t.Subject.Object() == o }
 	found := slices.ContainsFunc(q.Contextual, names) ||
-		slices.ContainsFunc(q.Overrides, func(t graph.Override) bool { return names(t.Tuple) })
+		slices.ContainsFunc(q.Overrides, func(override graph.Override) bool { return names(override.Tuple) })
 	for _, f := range [...]tuple.Filter{{Type: o.Type, ID: o.ID}, {SubjectType: o.Type, SubjectID: o.ID}} {
 		if found {
 			break

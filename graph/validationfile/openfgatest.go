@@ -30,37 +30,37 @@ type openFGATestConverter struct {
 
 // openFGATestGroups returns a test group for each entry of "tests" in an OpenFGA store file.
 func (f *File) openFGATestGroups() (groups []testGroup, counts OpenFGACounts) {
-	r := &openFGATestConverter{file: f, counts: OpenFGACounts{Tuples: len(f.Tuples), Tests: len(f.openFGATests)}}
+	tc := &openFGATestConverter{file: f, counts: OpenFGACounts{Tuples: len(f.Tuples), Tests: len(f.openFGATests)}}
 	for i := range f.openFGATests {
-		groups = append(groups, r.group(&f.openFGATests[i]))
+		groups = append(groups, tc.group(&f.openFGATests[i]))
 	}
-	return groups, r.counts
+	return groups, tc.counts
 }
 
 // group converts one entry of "tests". Each malformed part becomes a test that always fails.
-func (r *openFGATestConverter) group(t *openFGATest) testGroup {
-	tuples, err := r.file.readTuples(t.Tuples, t.TupleFile)
+func (tc *openFGATestConverter) group(t *openFGATest) testGroup {
+	tuples, err := tc.file.readTuples(t.Tuples, t.TupleFile)
 	if err != nil {
 		invalid, hasLine := errors.AsType[*Error](err)
 		if !hasLine {
-			invalid = &Error{Name: r.file.Name, Line: 1, Text: err.Error()}
+			invalid = &Error{Name: tc.file.Name, Line: 1, Text: err.Error()}
 		}
 		return testGroup{tests: []test{{run: func(context.Context, *evaluator) Errors { return Errors{invalid} }}}}
 	}
 
-	r.testName = t.Name
-	r.tests = nil
-	r.counts.Tuples += len(tuples)
+	tc.testName = t.Name
+	tc.tests = nil
+	tc.counts.Tuples += len(tuples)
 	for _, c := range t.Check {
-		r.addError(c.line, "check", r.addChecks(c.value, c.line))
+		tc.addError(c.line, "check", tc.addChecks(c.value, c.line))
 	}
 	for _, l := range t.ListObjects {
-		r.addError(l.line, "list_objects", r.addObjectLists(l.value, l.line))
+		tc.addError(l.line, "list_objects", tc.addObjectLists(l.value, l.line))
 	}
 	for _, l := range t.ListUsers {
-		r.addError(l.line, "list_users", r.addUserLists(l.value, l.line))
+		tc.addError(l.line, "list_users", tc.addUserLists(l.value, l.line))
 	}
-	return testGroup{tuples: tuples, tests: r.tests}
+	return testGroup{tuples: tuples, tests: tc.tests}
 }
 
 // An assertionError reports a failed assertion. reason explains the actual result.
@@ -69,9 +69,9 @@ type assertionError struct{ text, reason string }
 func (e *assertionError) Error() string { return e.text }
 
 // add adds a test that runs the given assertion. The query string describes the test in the failure message.
-func (r *openFGATestConverter) add(line int, query string, target schema.RelationName, assert func(context.Context, *evaluator) error) {
-	file := r.file.Name
-	testName := r.testName
+func (tc *openFGATestConverter) add(line int, query string, target schema.RelationName, assert func(context.Context, *evaluator) error) {
+	file := tc.file.Name
+	testName := tc.testName
 	run := func(ctx context.Context, ev *evaluator) Errors {
 		err := assert(ctx, ev)
 		if err == nil {
@@ -83,18 +83,18 @@ func (r *openFGATestConverter) add(line int, query string, target schema.Relatio
 		}
 		return Errors{e}
 	}
-	r.tests = append(r.tests, test{target: target, run: run})
+	tc.tests = append(tc.tests, test{target: target, run: run})
 }
 
 // addError adds a test that fails with err, unless err is nil.
-func (r *openFGATestConverter) addError(line int, query string, err error) {
+func (tc *openFGATestConverter) addError(line int, query string, err error) {
 	if err != nil {
-		r.add(line, query, schema.RelationName{}, func(context.Context, *evaluator) error { return err })
+		tc.add(line, query, schema.RelationName{}, func(context.Context, *evaluator) error { return err })
 	}
 }
 
 // addChecks adds the assertions of c. It returns an error if c itself is malformed.
-func (r *openFGATestConverter) addChecks(c checkTest, line int) error {
+func (tc *openFGATestConverter) addChecks(c checkTest, line int) error {
 	hasOneUserField := (c.User != "") != (len(c.Users) > 0)
 	hasOneObjectField := (c.Object != "") != (len(c.Objects) > 0)
 	if !hasOneUserField || !hasOneObjectField {
@@ -120,8 +120,8 @@ func (r *openFGATestConverter) addChecks(c checkTest, line int) error {
 				assert := func(ctx context.Context, ev *evaluator) error {
 					return ev.openFGACheck(ctx, object, relation, user, values, want)
 				}
-				r.counts.Checks++
-				r.add(cmp.Or(want.line, line), fmt.Sprintf("check %s#%s@%s", object, relation, user), schema.RelationName{Type: typ, Name: relation}, assert)
+				tc.counts.Checks++
+				tc.add(cmp.Or(want.line, line), fmt.Sprintf("check %s#%s@%s", object, relation, user), schema.RelationName{Type: typ, Name: relation}, assert)
 			}
 		}
 	}
@@ -200,60 +200,61 @@ func contextValues(values map[string]any) (map[string]any, error) {
 	return tuple.DecodeContext([]byte(text))
 }
 
-// addObjectLists adds the assertions of l. It returns an error if l itself is malformed.
-func (r *openFGATestConverter) addObjectLists(l objectsTest, line int) error {
-	values, err := contextValues(l.Context)
+// addObjectLists adds the assertions of test. It returns an error if test itself is malformed.
+func (tc *openFGATestConverter) addObjectLists(test objectsTest, line int) error {
+	values, err := contextValues(test.Context)
 	if err != nil {
 		return err
 	}
-	subject, err := parseUser(l.User)
+	subject, err := parseUser(test.User)
 	if err != nil {
 		return err
 	}
 
-	for _, relation := range slices.Sorted(maps.Keys(l.Assertions)) {
-		want := l.Assertions[relation]
+	for _, relation := range slices.Sorted(maps.Keys(test.Assertions)) {
+		want := test.Assertions[relation]
 		assert := func(ctx context.Context, ev *evaluator) error {
-			got := &listCollector{prefix: l.Type + ":"}
-			q := &graph.ObjectsQuery{Type: l.Type, Permission: relation, Subjects: []tuple.Subject{subject}, Context: values, Now: ev.now}
+			got := &listCollector{prefix: test.Type + ":"}
+			q := &graph.ObjectsQuery{Type: test.Type, Permission: relation, Subjects: []tuple.Subject{subject}, Context: values, Now: ev.now}
 			if _, err := ev.graph.ListObjects(ctx, ev.view, q, got.add); err != nil || got.err != nil {
 				return cmp.Or(err, got.err)
 			}
 
 			check := func(object string) (*graph.Query, error) {
-				return ev.openFGAQuery(object, relation, l.User, values)
+				return ev.openFGAQuery(object, relation, test.User, values)
 			}
 			return ev.compare(ctx, got.allowed, want.value, check)
 		}
 
-		r.counts.Lists++
-		r.add(cmp.Or(want.line, line), fmt.Sprintf("list_objects %s#%s@%s", l.Type, relation, l.User), schema.RelationName{Type: l.Type, Name: relation}, assert)
+		tc.counts.Lists++
+		tc.add(cmp.Or(want.line, line), fmt.Sprintf("list_objects %s#%s@%s", test.Type, relation, test.User),
+			schema.RelationName{Type: test.Type, Name: relation}, assert)
 	}
 	return nil
 }
 
-// addUserLists adds the assertions of l. It returns an error if l itself is malformed.
-func (r *openFGATestConverter) addUserLists(l usersTest, line int) error {
-	if len(l.UserFilter) != 1 {
+// addUserLists adds the assertions of test. It returns an error if test itself is malformed.
+func (tc *openFGATestConverter) addUserLists(test usersTest, line int) error {
+	if len(test.UserFilter) != 1 {
 		return errors.New("user_filter must have exactly one type")
 	}
-	values, err := contextValues(l.Context)
+	values, err := contextValues(test.Context)
 	if err != nil {
 		return err
 	}
-	object, err := tuple.ParseObject(l.Object)
+	object, err := tuple.ParseObject(test.Object)
 	if err != nil {
 		return err
 	}
 
-	filter := l.UserFilter[0]
+	filter := test.UserFilter[0]
 	suffix := ""
 	if filter.Relation != "" {
 		suffix = "#" + filter.Relation
 	}
 
-	for _, relation := range slices.Sorted(maps.Keys(l.Assertions)) {
-		want := l.Assertions[relation]
+	for _, relation := range slices.Sorted(maps.Keys(test.Assertions)) {
+		want := test.Assertions[relation]
 		assert := func(ctx context.Context, ev *evaluator) error {
 			got := &listCollector{prefix: filter.Type + ":", suffix: suffix}
 			q := &graph.SubjectsQuery{Object: object, Permission: relation, Type: filter.Type, Relation: filter.Relation, Context: values, Now: ev.now}
@@ -261,13 +262,13 @@ func (r *openFGATestConverter) addUserLists(l usersTest, line int) error {
 				return cmp.Or(err, got.err)
 			}
 
-			check := func(user string) (*graph.Query, error) { return ev.openFGAQuery(l.Object, relation, user, values) }
+			check := func(user string) (*graph.Query, error) { return ev.openFGAQuery(test.Object, relation, user, values) }
 			return ev.compare(ctx, got.allowed, want.value.Users, check)
 		}
 
-		query := fmt.Sprintf("list_users %s#%s@%s%s", l.Object, relation, filter.Type, suffix)
-		r.counts.Lists++
-		r.add(cmp.Or(want.line, line), query, schema.RelationName{Type: object.Type, Name: relation}, assert)
+		query := fmt.Sprintf("list_users %s#%s@%s%s", test.Object, relation, filter.Type, suffix)
+		tc.counts.Lists++
+		tc.add(cmp.Or(want.line, line), query, schema.RelationName{Type: object.Type, Name: relation}, assert)
 	}
 	return nil
 }

@@ -21,19 +21,19 @@ type openFGATuple struct {
 	}
 }
 
-// parse converts s to a tuple and validates it.
-func (s openFGATuple) parse() (t tuple.Tuple, err error) {
-	t.Relation = s.Relation
-	t.Caveat = s.Condition.Name
-	t.Object, err = tuple.ParseObject(s.Object)
+// parse converts ot to a tuple and validates it.
+func (ot openFGATuple) parse() (t tuple.Tuple, err error) {
+	t.Relation = ot.Relation
+	t.Caveat = ot.Condition.Name
+	t.Object, err = tuple.ParseObject(ot.Object)
 	if err != nil {
 		return t, err
 	}
-	t.Subject, err = tuple.ParseSubject(s.User)
+	t.Subject, err = tuple.ParseSubject(ot.User)
 	if err != nil {
 		return t, err
 	}
-	t.Context, err = tuple.EncodeContext(s.Condition.Context)
+	t.Context, err = tuple.EncodeContext(ot.Condition.Context)
 	if err != nil {
 		return t, err
 	}

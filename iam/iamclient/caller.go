@@ -124,14 +124,14 @@ func (c *Caller) Check(ctx context.Context, check client.Check) (bool, error) {
 }
 
 // Decide is like [client.Client.Decide], with the caller as the subject.
-func (c *Caller) Decide(ctx context.Context, r client.Check) (client.CheckResult, error) {
-	if !utf8.ValidString(r.Object.ID) {
+func (c *Caller) Decide(ctx context.Context, check client.Check) (client.CheckResult, error) {
+	if !utf8.ValidString(check.Object.ID) {
 		return client.CheckResult{}, encodingError("object.id")
 	}
-	if err := c.FillQuery(&r.Subject, &r.ContextualTuples, &r.ContextualRelations); err != nil {
+	if err := c.FillQuery(&check.Subject, &check.ContextualTuples, &check.ContextualRelations); err != nil {
 		return client.CheckResult{}, err
 	}
-	return c.client.pemba.Decide(ctx, r)
+	return c.client.pemba.Decide(ctx, check)
 }
 
 // BatchCheck is like [client.Client.BatchCheck], with the caller as the subject of every check.
@@ -180,9 +180,9 @@ func (c *Caller) RowFilter(ctx context.Context, r client.RowFilterRequest) (*cli
 }
 
 // ListPermissions is like [client.Client.ListPermissions], with the caller as the subject.
-func (c *Caller) ListPermissions(ctx context.Context, r client.PermissionQuery) ([]string, error) {
-	if err := c.FillQuery(&r.Subject, &r.ContextualTuples, &r.ContextualRelations); err != nil {
+func (c *Caller) ListPermissions(ctx context.Context, q client.PermissionQuery) ([]string, error) {
+	if err := c.FillQuery(&q.Subject, &q.ContextualTuples, &q.ContextualRelations); err != nil {
 		return nil, err
 	}
-	return c.client.pemba.ListPermissions(ctx, r)
+	return c.client.pemba.ListPermissions(ctx, q)
 }

@@ -21,7 +21,7 @@ type Error struct {
 	Text string
 }
 
-func (m Error) Error() string { return m.Position.String() + ": " + m.Text }
+func (e Error) Error() string { return e.Position.String() + ": " + e.Text }
 
 // A Declaration is an entry in a file that describes one resource, user or role.
 type Declaration struct {

@@ -46,9 +46,9 @@ type Plan struct {
 // Errors is a list of errors in files.
 type Errors []Error
 
-func (m Errors) Error() string {
+func (e Errors) Error() string {
 	var lines []string
-	for _, one := range m {
+	for _, one := range e {
 		lines = append(lines, one.Error())
 	}
 	return strings.Join(lines, "\n")

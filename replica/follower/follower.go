@@ -243,12 +243,12 @@ func (f *Follower) run(ctx context.Context) {
 	}
 }
 
-// publish makes c the replica that serves requests, and wakes the callers of Wait. A nil c means that there
+// publish makes r the replica that serves requests, and wakes the callers of Wait. A nil r means that there
 // is no usable replica, and the other arguments then give the cause.
-func (f *Follower) publish(c *Replica, err error, isFinal bool) {
+func (f *Follower) publish(r *Replica, err error, isFinal bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.current.Store(c)
+	f.current.Store(r)
 	f.err = err
 	f.isFinal = isFinal
 	f.isCutOff = false

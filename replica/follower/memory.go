@@ -100,19 +100,19 @@ func (m *Memory) replicasByHistory(own *Replica) []*Replica {
 	return slices.SortedFunc(maps.Keys(deleted), func(a, b *Replica) int { return cmp.Compare(deleted[b], deleted[a]) })
 }
 
-// dropHistory frees the old revisions of c, and lowers its reservation accordingly.
-func (m *Memory) dropHistory(c *Replica) {
-	f := c.follower
-	before := c.Size()
-	c.store.DropHistory()
-	size := c.Size()
+// dropHistory frees the old revisions of r, and lowers its reservation accordingly.
+func (m *Memory) dropHistory(r *Replica) {
+	f := r.follower
+	before := r.Size()
+	r.store.DropHistory()
+	size := r.Size()
 	if size < before {
 		f.config.Log.Warn("dropped the tenant's history to stay within the memory limit", "freed", numfmt.Bytes(before-size))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	// Skip a discarded replica, because its reservation now belongs to the replica that replaces it.
-	if c.Ready() && size < m.reservations[f] {
+	if r.Ready() && size < m.reservations[f] {
 		m.setLocked(f, size)
 	}
 }

@@ -90,35 +90,35 @@ func (f *Follower) fetchReadIndex(ctx context.Context) (latest, error) {
 // cluster take effect locally.
 //
 // An error wraps commitlog.ErrNoCluster, or is one of the errors that Wait returns.
-func (c *Replica) ReadIndex(ctx context.Context) (uint64, error) {
-	request := c.follower.readIndexes.join()
-	if err := c.await(ctx, request.done, func() bool { return false }); err != nil {
+func (r *Replica) ReadIndex(ctx context.Context) (uint64, error) {
+	request := r.follower.readIndexes.join()
+	if err := r.await(ctx, request.done, func() bool { return false }); err != nil {
 		return 0, err
 	}
-	p, err := c.positionOf(request)
+	p, err := r.positionOf(request)
 	if err != nil {
 		return 0, err
 	}
 	// Callers can get here out of order, so never replace a newer clock reading with an older one.
-	for known := c.confirmed.Load(); known == nil || known.receivedAt.Before(request.time.receivedAt); known = c.confirmed.Load() {
-		c.confirmed.CompareAndSwap(known, &request.time)
+	for known := r.confirmed.Load(); known == nil || known.receivedAt.Before(request.time.receivedAt); known = r.confirmed.Load() {
+		r.confirmed.CompareAndSwap(known, &request.time)
 	}
 	// Comparing revision numbers is not enough, because the cluster may have lost writes and reused their
 	// revisions.
-	return p.Revision, c.await(ctx, nil, func() bool { return c.store.Contains(p.Cluster, p.Incarnation, p.Revision) })
+	return p.Revision, r.await(ctx, nil, func() bool { return r.store.Contains(p.Cluster, p.Incarnation, p.Revision) })
 }
 
 // positionOf returns the position from a finished read index request. If the position belongs to another
 // cluster or to a recreated tenant, the replica is obsolete, and positionOf returns store.ErrDropped.
-func (c *Replica) positionOf(request *readIndex) (consistencytoken.Position, error) {
+func (r *Replica) positionOf(request *readIndex) (consistencytoken.Position, error) {
 	p := request.position
 	if request.err != nil {
 		// Do not wrap the cause, so that a timeout of the shared request is not mistaken for the caller's own
 		// timeout.
 		return p, fmt.Errorf("%w: %s", commitlog.ErrNoCluster, request.err.Error())
 	}
-	cluster, _ := c.store.Identity()
-	if tenant, _ := c.store.Tenant(c.follower.config.Tenant); p.Cluster != cluster || p.Tenant != tenant.Incarnation {
+	cluster, _ := r.store.Identity()
+	if tenant, _ := r.store.Tenant(r.follower.config.Tenant); p.Cluster != cluster || p.Tenant != tenant.Incarnation {
 		return p, store.ErrDropped
 	}
 	return p, nil
@@ -128,19 +128,19 @@ func (c *Replica) positionOf(request *readIndex) (consistencytoken.Position, err
 // return the same errors as Wait.
 //
 // If the cluster does not respond, CheckAhead returns nil. The caller's next call to Wait reports the outage.
-func (c *Replica) CheckAhead(ctx context.Context, rev uint64) error {
-	hasRevision := func() bool { return c.store.Revision() >= rev }
+func (r *Replica) CheckAhead(ctx context.Context, rev uint64) error {
+	hasRevision := func() bool { return r.store.Revision() >= rev }
 	// Wait briefly before asking the cluster, because the revision is almost always about to arrive.
 	waited, cancel := context.WithTimeout(context.Background(), aheadWait)
 	defer cancel()
-	if err := c.await(ctx, waited.Done(), hasRevision); err != nil || hasRevision() {
+	if err := r.await(ctx, waited.Done(), hasRevision); err != nil || hasRevision() {
 		return err
 	}
-	request := c.follower.readIndexes.join()
-	if err := c.await(ctx, request.done, hasRevision); err != nil || hasRevision() {
+	request := r.follower.readIndexes.join()
+	if err := r.await(ctx, request.done, hasRevision); err != nil || hasRevision() {
 		return err
 	}
-	switch p, err := c.positionOf(request); {
+	switch p, err := r.positionOf(request); {
 	case errors.Is(err, commitlog.ErrNoCluster):
 		return nil
 	case err != nil:

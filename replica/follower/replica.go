@@ -82,14 +82,14 @@ const (
 )
 
 func newReplica(f *Follower, loaded *store.Store) *Replica {
-	c := &Replica{follower: f, store: loaded, discarded: make(chan struct{}), marks: []revisionTime{{time.Now(), loaded.Revision()}}}
-	c.clock = clock.NewManual(c.now)
-	c.applied.Store(new(make(chan struct{})))
-	c.token.Store(new(""))
+	r := &Replica{follower: f, store: loaded, discarded: make(chan struct{}), marks: []revisionTime{{time.Now(), loaded.Revision()}}}
+	r.clock = clock.NewManual(r.now)
+	r.applied.Store(new(make(chan struct{})))
+	r.token.Store(new(""))
 	if f.config.NewReader != nil {
-		c.Reader = f.config.NewReader(c)
+		r.Reader = f.config.NewReader(r)
 	}
-	return c
+	return r
 }
 
 // elapsedSince returns the time elapsed since t. It takes the larger of the monotonic and wall clock
@@ -105,22 +105,22 @@ func elapsedSince(t time.Time) time.Duration {
 //
 // The estimate may lag by as much as the data does. It is never ahead, because that could make a ban expire
 // early.
-func (c *Replica) now() int64 {
-	f := c.fresh.Load()
+func (r *Replica) now() int64 {
+	f := r.fresh.Load()
 	if f == nil {
 		return 0
 	}
 	// An operator may reset the cluster's clock, so ignore a read index time that is older than the last
 	// ping.
-	if t := c.confirmed.Load(); t != nil && t.receivedAt.After(f.pingSentAt) {
+	if t := r.confirmed.Load(); t != nil && t.receivedAt.After(f.pingSentAt) {
 		return max(f.time.now(), t.now())
 	}
 	return f.time.now()
 }
 
 // OldSyncs implements authz.ReplicaSource.
-func (c *Replica) OldSyncs() []authz.SyncAge {
-	f := c.fresh.Load()
+func (r *Replica) OldSyncs() []authz.SyncAge {
+	f := r.fresh.Load()
 	if f == nil {
 		return nil
 	}
@@ -135,33 +135,33 @@ func (c *Replica) OldSyncs() []authz.SyncAge {
 }
 
 // Store implements commitlog.Source.
-func (c *Replica) Store() *store.Store { return c.store }
+func (r *Replica) Store() *store.Store { return r.store }
 
 // Permissions implements authz.ReplicaSource.
-func (c *Replica) Permissions() authz.PermissionSet { return c.follower.config.Permissions }
+func (r *Replica) Permissions() authz.PermissionSet { return r.follower.config.Permissions }
 
 // Token returns the consistency token of the newest revision.
-func (c *Replica) Token() string { return *c.token.Load() }
+func (r *Replica) Token() string { return *r.token.Load() }
 
 // Size returns the replica's memory usage in bytes.
-func (c *Replica) Size() int64 {
+func (r *Replica) Size() int64 {
 	// Each measure misses something. Stats omits the schema and the OpenFGA models, and Size omits unused
 	// capacity.
-	stats := c.store.Stats()
-	return max(stats.Memory.Total(), c.store.Size())
+	stats := r.store.Stats()
+	return max(stats.Memory.Total(), r.store.Size())
 }
 
 // Retention returns Config.Retention.
-func (c *Replica) Retention() time.Duration { return c.follower.config.Retention }
+func (r *Replica) Retention() time.Duration { return r.follower.config.Retention }
 
 // HasLeader reports whether the replica is connected to the cluster and receiving updates.
-func (c *Replica) HasLeader() bool { return c.LastContact() <= connectedAge && c.follower.Err() == nil }
+func (r *Replica) HasLeader() bool { return r.LastContact() <= connectedAge && r.follower.Err() == nil }
 
 // Ready implements commitlog.Source. It is true until the replica is discarded, because a replica is fully
 // loaded before any query can reach it.
-func (c *Replica) Ready() bool {
+func (r *Replica) Ready() bool {
 	select {
-	case <-c.discarded:
+	case <-r.discarded:
 		return false
 	default:
 		return true
@@ -169,8 +169,8 @@ func (c *Replica) Ready() bool {
 }
 
 // LastContact implements commitlog.Source.
-func (c *Replica) LastContact() time.Duration {
-	f := c.fresh.Load()
+func (r *Replica) LastContact() time.Duration {
+	f := r.fresh.Load()
 	if f == nil {
 		return math.MaxInt64
 	}
@@ -179,9 +179,9 @@ func (c *Replica) LastContact() time.Duration {
 
 // RequireFresh returns an *authz.Error with the reason NODE_STALE if the replica may be older than
 // Config.MaxStaleness.
-func (c *Replica) RequireFresh() error {
-	limit := c.follower.config.MaxStaleness
-	if c.LastContact() <= limit {
+func (r *Replica) RequireFresh() error {
+	limit := r.follower.config.MaxStaleness
+	if r.LastContact() <= limit {
 		return nil
 	}
 	return &authz.Error{
@@ -195,13 +195,13 @@ func (c *Replica) RequireFresh() error {
 //
 // It returns store.ErrDropped if the replica is discarded, the error from RequireFresh if the replica becomes
 // stale, and commitlog.ErrNoCluster as soon as the cluster is known to be unreachable.
-func (c *Replica) Wait(ctx context.Context, rev uint64) error {
-	return c.await(ctx, nil, func() bool { return c.store.Revision() >= rev })
+func (r *Replica) Wait(ctx context.Context, rev uint64) error {
+	return r.await(ctx, nil, func() bool { return r.store.Revision() >= rev })
 }
 
 // await blocks until isReached returns true or the done channel, which may be nil, is closed. It calls
 // isReached again after each applied change. It returns the same errors as Wait.
-func (c *Replica) await(ctx context.Context, done <-chan struct{}, isReached func() bool) error {
+func (r *Replica) await(ctx context.Context, done <-chan struct{}, isReached func() bool) error {
 	if isReached() {
 		return nil
 	}
@@ -211,26 +211,26 @@ func (c *Replica) await(ctx context.Context, done <-chan struct{}, isReached fun
 	defer staleness.Stop()
 
 	for {
-		applied := *c.applied.Load()
+		applied := *r.applied.Load()
 		if isReached() {
 			return nil
 		}
-		if err := c.RequireFresh(); err != nil {
+		if err := r.RequireFresh(); err != nil {
 			return err
 		}
-		isCutOff, changed := c.follower.cutOff()
+		isCutOff, changed := r.follower.cutOff()
 		if isCutOff {
 			return commitlog.ErrNoCluster
 		}
 
-		staleness.Reset(c.follower.config.MaxStaleness - c.LastContact())
+		staleness.Reset(r.follower.config.MaxStaleness - r.LastContact())
 		select {
 		case <-applied:
 		case <-changed:
 		case <-staleness.C:
 		case <-done:
 			return nil
-		case <-c.discarded:
+		case <-r.discarded:
 			return store.ErrDropped
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -239,22 +239,22 @@ func (c *Replica) await(ctx context.Context, done <-chan struct{}, isReached fun
 }
 
 // Clock implements commitlog.Source.
-func (c *Replica) Clock() *clock.Clock { return c.clock }
+func (r *Replica) Clock() *clock.Clock { return r.clock }
 
 // apply applies the changes of a revision. It ignores revisions that the replica already has.
-func (c *Replica) apply(rev uint64, entry []byte) error {
-	if rev <= c.store.Revision() {
+func (r *Replica) apply(rev uint64, entry []byte) error {
+	if rev <= r.store.Revision() {
 		return nil
 	}
 	e, err := store.DecodeEntry(entry)
 	if err != nil {
 		return err
 	}
-	if horizon := c.advanceHorizon(rev); horizon > 0 {
-		e.Commands = append(e.Commands, store.Command{Kind: store.KindHorizon, Horizon: horizon, FeatureLevel: c.store.FeatureLevel()})
+	if horizon := r.advanceHorizon(rev); horizon > 0 {
+		e.Commands = append(e.Commands, store.Command{Kind: store.KindHorizon, Horizon: horizon, FeatureLevel: r.store.FeatureLevel()})
 		entry = e.Append(nil)
 	}
-	for i, out := range c.store.Apply(rev, entry) {
+	for i, out := range r.store.Apply(rev, entry) {
 		if out.Code != store.OK {
 			return fmt.Errorf("apply command %d of revision %d: outcome %d: %s", i, rev, out.Code, out.Detail)
 		}
@@ -264,21 +264,21 @@ func (c *Replica) apply(rev uint64, entry []byte) error {
 
 // advanceHorizon returns the oldest revision that must stay readable under the retention policy, or 0 if that
 // has not changed. It is called just before rev is applied.
-func (c *Replica) advanceHorizon(rev uint64) (oldest uint64) {
+func (r *Replica) advanceHorizon(rev uint64) (oldest uint64) {
 	now := time.Now()
-	retention := c.Retention()
-	if retention < 0 || now.Sub(c.marks[len(c.marks)-1].time) < markInterval {
+	retention := r.Retention()
+	if retention < 0 || now.Sub(r.marks[len(r.marks)-1].time) < markInterval {
 		return 0
 	}
-	c.marks = append(c.marks, revisionTime{now, rev})
-	for len(c.marks) > 1 && now.Sub(c.marks[1].time) >= retention {
-		c.marks = c.marks[1:]
-		oldest = c.marks[0].rev
+	r.marks = append(r.marks, revisionTime{now, rev})
+	for len(r.marks) > 1 && now.Sub(r.marks[1].time) >= retention {
+		r.marks = r.marks[1:]
+		oldest = r.marks[0].rev
 	}
 	return oldest
 }
 
 // notify wakes the requests that are blocked in Wait.
-func (c *Replica) notify() {
-	close(*c.applied.Swap(new(make(chan struct{}))))
+func (r *Replica) notify() {
+	close(*r.applied.Swap(new(make(chan struct{}))))
 }

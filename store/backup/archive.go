@@ -82,8 +82,8 @@ func Open(ctx context.Context, location string, o Options) (*Archive, error) {
 }
 
 // openIn opens and verifies the archive with the given name in a Storage.
-func openIn(ctx context.Context, p Storage, name string, o Options) (*Archive, error) {
-	a := &Archive{storage: p, name: name, options: o}
+func openIn(ctx context.Context, storage Storage, name string, o Options) (*Archive, error) {
+	a := &Archive{storage: storage, name: name, options: o}
 	r, err := a.read(ctx)
 	if err != nil {
 		return nil, err

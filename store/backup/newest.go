@@ -113,9 +113,9 @@ func NewestOfCluster(ctx context.Context, location, cluster string, o Options) (
 	return newest, nil
 }
 
-// Any returns the location of some archive in p, even a corrupt one, or "" if p holds no archive.
-func Any(ctx context.Context, p Storage) (string, error) {
-	files, err := p.List(ctx)
+// Any returns the location of some archive in storage, even a corrupt one, or "" if storage holds no archive.
+func Any(ctx context.Context, storage Storage) (string, error) {
+	files, err := storage.List(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -123,8 +123,8 @@ func Any(ctx context.Context, p Storage) (string, error) {
 		if !strings.HasSuffix(f.Name, nameSuffix) {
 			continue
 		}
-		if _, err := manifestOf(ctx, p, f.Name, Options{}); !errors.Is(err, errNotArchive) {
-			return p.Path(f.Name), nil
+		if _, err := manifestOf(ctx, storage, f.Name, Options{}); !errors.Is(err, errNotArchive) {
+			return storage.Path(f.Name), nil
 		}
 	}
 	return "", nil

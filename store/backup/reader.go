@@ -45,38 +45,38 @@ type Reader struct {
 // NewReader reads the manifest from r and returns a Reader for the rest. Without an identity, an
 // encrypted archive can be verified but not read.
 func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
-	a := &Reader{sealed: &checksumReader{in: bufio.NewReaderSize(r, 128<<10), sum: sha256.New()}}
-	if err := checkMagic(a.sealed.in); err != nil {
+	reader := &Reader{sealed: &checksumReader{in: bufio.NewReaderSize(r, 128<<10), sum: sha256.New()}}
+	if err := checkMagic(reader.sealed.in); err != nil {
 		return nil, err
 	}
-	in := bufio.NewReaderSize(a.sealed, 64<<10)
-	if err := a.readHead(in); err != nil {
-		return nil, a.explain(err)
+	in := bufio.NewReaderSize(reader.sealed, 64<<10)
+	if err := reader.readHead(in); err != nil {
+		return nil, reader.explain(err)
 	}
 
 	switch {
-	case !a.Manifest.Encrypted:
-		a.body = in
+	case !reader.Manifest.Encrypted:
+		reader.body = in
 	case len(identities) == 0:
-		return a, nil
+		return reader, nil
 	default:
 		plain, err := age.Decrypt(in, identities...)
 		if err != nil {
-			return nil, a.explain(fmt.Errorf("decrypt the archive: %w", err))
+			return nil, reader.explain(fmt.Errorf("decrypt the archive: %w", err))
 		}
-		a.body = bufio.NewReaderSize(plain, 64<<10)
+		reader.body = bufio.NewReaderSize(plain, 64<<10)
 	}
 
 	// The body begins with the complete manifest.
-	full, _, err := readManifest(a.body)
+	full, _, err := readManifest(reader.body)
 	if err != nil {
-		return nil, a.explain(err)
+		return nil, reader.explain(err)
 	}
-	if !a.Manifest.isSameArchive(&full) {
+	if !reader.Manifest.isSameArchive(&full) {
 		return nil, corruptionError("its parts belong to different archives")
 	}
-	a.Manifest = full
-	return a, nil
+	reader.Manifest = full
+	return reader, nil
 }
 
 // checkMagic returns an error if the input does not start with the header of a supported archive format.
@@ -96,13 +96,13 @@ func checkMagic(in *bufio.Reader) error {
 }
 
 // readHead reads the lines before the body.
-func (a *Reader) readHead(in *bufio.Reader) error {
+func (r *Reader) readHead(in *bufio.Reader) error {
 	magic, err := in.ReadBytes('\n')
 	if err != nil {
 		return err
 	}
 	var line []byte
-	a.Manifest, line, err = readManifest(in)
+	r.Manifest, line, err = readManifest(in)
 	if err != nil {
 		return err
 	}
@@ -139,8 +139,8 @@ func readManifest(in *bufio.Reader) (m Manifest, line []byte, err error) {
 
 // explain returns the root cause of a read error. It reads the rest of the archive to look for an underlying
 // problem, such as a wrong checksum. If it finds one, it returns that error instead of err.
-func (a *Reader) explain(err error) error {
-	if _, sealErr := io.Copy(io.Discard, a.sealed); sealErr != nil {
+func (r *Reader) explain(err error) error {
+	if _, sealErr := io.Copy(io.Discard, r.sealed); sealErr != nil {
 		return sealErr
 	}
 	if errors.Is(err, io.EOF) {
@@ -150,27 +150,27 @@ func (a *Reader) explain(err error) error {
 }
 
 // Read reads the next part of the snapshot.
-func (a *Reader) Read(p []byte) (int, error) {
-	if a.body == nil {
+func (r *Reader) Read(p []byte) (int, error) {
+	if r.body == nil {
 		return 0, ErrEncrypted
 	}
-	n, err := a.body.Read(p)
+	n, err := r.body.Read(p)
 	if err == io.EOF { //nolint:errorlint // only a bare io.EOF is the regular end
 		// The decrypted data may end before the archive does.
-		if _, sealErr := io.Copy(io.Discard, a.sealed); sealErr != nil {
+		if _, sealErr := io.Copy(io.Discard, r.sealed); sealErr != nil {
 			err = sealErr
 		}
 	} else if err != nil {
-		err = a.explain(err)
+		err = r.explain(err)
 	}
 	return n, err
 }
 
 // Verify reads the rest of the archive and returns nil if the whole archive is intact.
-func (a *Reader) Verify() error {
-	var rest io.Reader = a
-	if a.body == nil {
-		rest = a.sealed
+func (r *Reader) Verify() error {
+	var rest io.Reader = r
+	if r.body == nil {
+		rest = r.sealed
 	}
 	_, err := io.Copy(new(throttle.Throttle), rest)
 	return err

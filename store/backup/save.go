@@ -9,17 +9,17 @@ import (
 	"strings"
 )
 
-// Save creates the named archive in p, calling write to produce its content. It then reads the archive back
+// Save creates the named archive in storage, calling write to produce its content. It then reads the archive back
 // to verify it, and removes it if it is invalid. Save returns the archive's size in bytes.
-func Save(ctx context.Context, p Storage, name string, write func(io.Writer) error) (int64, error) {
+func Save(ctx context.Context, storage Storage, name string, write func(io.Writer) error) (int64, error) {
 	var size int64
-	err := p.Create(ctx, name, func(w io.Writer) error { return write(&countingWriter{ctx: ctx, Writer: w, n: &size}) })
+	err := storage.Create(ctx, name, func(w io.Writer) error { return write(&countingWriter{ctx: ctx, Writer: w, n: &size}) })
 	if err != nil {
 		return 0, err
 	}
-	if _, err := openIn(ctx, p, name, Options{}); err != nil {
+	if _, err := openIn(ctx, storage, name, Options{}); err != nil {
 		err = fmt.Errorf("verify what was written: %w", err)
-		return 0, errors.Join(err, p.Remove(context.WithoutCancel(ctx), name))
+		return 0, errors.Join(err, storage.Remove(context.WithoutCancel(ctx), name))
 	}
 	return size, nil
 }
@@ -48,9 +48,9 @@ type Entry struct {
 	Err error
 }
 
-// List returns an entry for each file in p whose name ends with ".backup", oldest first.
-func List(ctx context.Context, p Storage, o Options) ([]Entry, error) {
-	files, err := p.List(ctx)
+// List returns an entry for each file in storage whose name ends with ".backup", oldest first.
+func List(ctx context.Context, storage Storage, o Options) ([]Entry, error) {
+	files, err := storage.List(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -60,7 +60,7 @@ func List(ctx context.Context, p Storage, o Options) ([]Entry, error) {
 			continue
 		}
 		e := Entry{File: f}
-		e.Manifest, e.Err = manifestOf(ctx, p, f.Name, o)
+		e.Manifest, e.Err = manifestOf(ctx, storage, f.Name, o)
 		out = append(out, e)
 	}
 	slices.SortStableFunc(out, func(a, b Entry) int { return a.Manifest.Time.Compare(b.Manifest.Time) })
@@ -68,8 +68,8 @@ func List(ctx context.Context, p Storage, o Options) ([]Entry, error) {
 }
 
 // manifestOf reads the manifest of an archive.
-func manifestOf(ctx context.Context, p Storage, name string, o Options) (Manifest, error) {
-	r, err := (&Archive{storage: p, name: name, options: o}).read(ctx)
+func manifestOf(ctx context.Context, storage Storage, name string, o Options) (Manifest, error) {
+	r, err := (&Archive{storage: storage, name: name, options: o}).read(ctx)
 	if err != nil {
 		return Manifest{}, err
 	}

@@ -69,26 +69,26 @@ func NewWriter(w io.Writer, m Manifest, recipients ...age.Recipient) (*Writer, e
 		return nil, err
 	}
 
-	a := &Writer{out: out, body: plainBody{out}}
+	writer := &Writer{out: out, body: plainBody{out}}
 	if m.Encrypted {
-		a.body, err = age.Encrypt(out, recipients...)
+		writer.body, err = age.Encrypt(out, recipients...)
 		if err != nil {
 			return nil, fmt.Errorf("encrypt archive: %w", err)
 		}
 	}
-	_, err = fmt.Fprintf(a, "%s\n", full)
-	return a, err
+	_, err = fmt.Fprintf(writer, "%s\n", full)
+	return writer, err
 }
 
 // Write writes the next part of the snapshot.
-func (a *Writer) Write(p []byte) (int, error) { return a.body.Write(p) }
+func (w *Writer) Write(p []byte) (int, error) { return w.body.Write(p) }
 
 // Close writes the final checksum. Readers reject an archive that lacks it.
-func (a *Writer) Close() error {
-	if err := a.body.Close(); err != nil {
+func (w *Writer) Close() error {
+	if err := w.body.Close(); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.out.w, "%s%s\n", trailer, a.out.text())
+	_, err := fmt.Fprintf(w.out.w, "%s%s\n", trailer, w.out.text())
 	return err
 }
 

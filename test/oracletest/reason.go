@@ -8,13 +8,13 @@ import (
 )
 
 // Reason explains the result of a recorded check. It stops the test if there is no explanation.
-func (w *World) Reason(a RecordedCheck) *reason.Reason {
+func (w *World) Reason(check RecordedCheck) *reason.Reason {
 	w.T.Helper()
-	v, err := w.Store.View(Tenant, a.Rev)
+	v, err := w.Store.View(Tenant, check.Rev)
 	if err != nil {
 		w.T.Fatal(err)
 	}
-	r, err := reason.Explain(context.Background(), w.Graph, v, &a.Query)
+	r, err := reason.Explain(context.Background(), w.Graph, v, &check.Query)
 	if r.Root == nil {
 		w.T.Fatalf("seed %d: %v", w.Seed, err)
 	}

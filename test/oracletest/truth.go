@@ -107,8 +107,8 @@ func solveBoth(worlds [2]*oracle.World, subjects map[tuple.Subject]bool, context
 
 // Direction reports how the change affects the check k. It returns 1 if access increases, -1 if it decreases,
 // and 0 otherwise.
-func (w *Truth) Direction(k AccessKey) int {
-	return cmp.Compare(Rank[w.Values[k][1]], Rank[w.Values[k][0]])
+func (t *Truth) Direction(k AccessKey) int {
+	return cmp.Compare(Rank[t.Values[k][1]], Rank[t.Values[k][0]])
 }
 
 // Contradiction compares the result of an impact analysis with the oracle. It describes the first
@@ -116,7 +116,7 @@ func (w *Truth) Direction(k AccessKey) int {
 //
 // The extra argument names one more member that the result must cover, regardless of IsCompared. The
 // isLeftOut function identifies checks that must not appear in the result.
-func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut func(AccessKey) bool) string {
+func (t *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut func(AccessKey) bool) string {
 	// claimed records the direction that the analysis reports for each sampled check. isCut marks the
 	// relations and permissions whose samples are truncated.
 	claimed := map[AccessKey]int{}
@@ -137,9 +137,9 @@ func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut
 				_, isTwice := claimed[k]
 				// The analysis may report a check as uncertain only if its old result was Conditional or
 				// Failed.
-				isWronglyUncertain := direction == 0 && Rank[w.Values[k][0]] != Rank[oracle.Conditional]
-				if isTwice || isLeftOut(k) || w.Direction(k) != direction || isWronglyUncertain {
-					return fmt.Sprintf("%v is in the impact with the direction %d, but has the answers %v", k, direction, w.Values[k])
+				isWronglyUncertain := direction == 0 && Rank[t.Values[k][0]] != Rank[oracle.Conditional]
+				if isTwice || isLeftOut(k) || t.Direction(k) != direction || isWronglyUncertain {
+					return fmt.Sprintf("%v is in the impact with the direction %d, but has the answers %v", k, direction, t.Values[k])
 				}
 
 				claimed[k] = direction
@@ -161,18 +161,18 @@ func (w *Truth) Contradiction(got *impact.Result, extra impact.Member, isLeftOut
 	}
 
 	// Every change that the oracle sees must be reported, either for its subject or for a wildcard.
-	for k := range w.Values {
+	for k := range t.Values {
 		m := impact.Member{Type: k.Object.Type, Name: k.Permission}
-		isUnchanged := w.Direction(k) == 0 && !w.differs[k]
-		if isUnchanged || isCut[m] || isLeftOut(k) || (m != extra && !w.IsCompared(m)) {
+		isUnchanged := t.Direction(k) == 0 && !t.differs[k]
+		if isUnchanged || isCut[m] || isLeftOut(k) || (m != extra && !t.IsCompared(m)) {
 			continue
 		}
 
 		wildcardKey := k
 		wildcardKey.Subject.ID = unknownID
 		if _, isNamed := claimed[k]; !isNamed {
-			if direction, ok := claimed[wildcardKey]; !ok || direction != w.Direction(k) || k.Subject.Relation != "" {
-				return fmt.Sprintf("%v has the answers %v, but is not in the impact", k, w.Values[k])
+			if direction, ok := claimed[wildcardKey]; !ok || direction != t.Direction(k) || k.Subject.Relation != "" {
+				return fmt.Sprintf("%v has the answers %v, but is not in the impact", k, t.Values[k])
 			}
 		}
 	}
@@ -185,14 +185,14 @@ const remedyExamples = 20
 // IsCompared reports whether an impact analysis is expected to report changes to m. The analysis reports
 // permissions, computed relations, and relations that nothing else refers to. It never reports private
 // permissions.
-func (w *Truth) IsCompared(m impact.Member) bool {
-	if strings.HasPrefix(m.Name, "_") && !w.Worlds[0].Schema.IsOpenFGA() {
+func (t *Truth) IsCompared(m impact.Member) bool {
+	if strings.HasPrefix(m.Name, "_") && !t.Worlds[0].Schema.IsOpenFGA() {
 		return false
 	}
-	if !isUsed(w.Worlds[0].Schema, m) && !isUsed(w.Worlds[1].Schema, m) {
+	if !isUsed(t.Worlds[0].Schema, m) && !isUsed(t.Worlds[1].Schema, m) {
 		return true
 	}
-	for _, side := range w.Worlds {
+	for _, side := range t.Worlds {
 		if d := side.Schema.Definition(m.Type); d != nil && d.Relation(m.Name) != nil {
 			if d.Relation(m.Name).Rewrite != nil || slices.Contains(side.Schema.Permissions(d), m.Name) {
 				return true

@@ -225,14 +225,14 @@ type Result struct {
 	Err     string
 }
 
-func (a Result) String() string { return fmt.Sprintf("%v %q %s", a.Value, a.Missing, a.Err) }
+func (r Result) String() string { return fmt.Sprintf("%v %q %s", r.Value, r.Missing, r.Err) }
 
 // NewResult converts the return values of Graph.Check to a Result.
-func NewResult(a graph.Result, err error) Result {
+func NewResult(r graph.Result, err error) Result {
 	if err != nil {
 		return Result{Value: oracle.Failed, Err: err.Error()}
 	}
-	return Result{Value: [...]oracle.Value{oracle.Denied, oracle.Conditional, oracle.Allowed}[a.Decision], Missing: a.Missing}
+	return Result{Value: [...]oracle.Value{oracle.Denied, oracle.Conditional, oracle.Allowed}[r.Decision], Missing: r.Missing}
 }
 
 // Check evaluates q with g on the store s at revision rev.

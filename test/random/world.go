@@ -71,18 +71,20 @@ func oneTuple(r *rand.Rand, s *schema.Schema, someInvalid bool) (tuple.Tuple, bo
 	return tupleOf(r, s, pick(r, Objects(d.Name)), rel.Name, k, pick(r, ids), someInvalid), true
 }
 
-// tupleOf builds a tuple that matches the type restriction k. It adds a random caveat context or expiry if k
+// tupleOf builds a tuple that matches a type restriction. It adds a random caveat context or expiry if the restriction
 // requires one.
-func tupleOf(r *rand.Rand, s *schema.Schema, object tuple.Object, relation string, k schema.TypeRestriction, subjectID string, someInvalid bool) tuple.Tuple {
-	t := tuple.Tuple{Object: object, Relation: relation, Subject: tuple.Subject{Type: k.Type, ID: subjectID, Relation: k.Relation}}
-	if k.Wildcard {
+func tupleOf(
+	r *rand.Rand, s *schema.Schema, object tuple.Object, relation string, restriction schema.TypeRestriction, subjectID string, someInvalid bool,
+) tuple.Tuple {
+	t := tuple.Tuple{Object: object, Relation: relation, Subject: tuple.Subject{Type: restriction.Type, ID: subjectID, Relation: restriction.Relation}}
+	if restriction.Wildcard {
 		t.Subject.ID = tuple.Wildcard
 	}
-	if k.Caveat != "" {
-		t.Caveat = k.Caveat
-		t.Context = storedContext(r, s, k.Caveat, someInvalid)
+	if restriction.Caveat != "" {
+		t.Caveat = restriction.Caveat
+		t.Context = storedContext(r, s, restriction.Caveat, someInvalid)
 	}
-	if k.Expiration {
+	if restriction.Expiration {
 		t.ExpireTime = unixnano.Expiry(Begin + r.Int64N(10)*second)
 	}
 	return t

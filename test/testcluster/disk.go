@@ -110,15 +110,15 @@ type sink struct {
 	meta  raft.SnapshotMeta
 }
 
-func (k *sink) ID() string    { return k.meta.ID }
-func (k *sink) Cancel() error { return nil }
+func (s *sink) ID() string    { return s.meta.ID }
+func (s *sink) Cancel() error { return nil }
 
-func (k *sink) Close() error {
-	k.store.mu.Lock()
-	defer k.store.mu.Unlock()
-	k.meta.Size = int64(k.Len())
-	k.store.meta = &k.meta
-	k.store.state = k.Bytes()
+func (s *sink) Close() error {
+	s.store.mu.Lock()
+	defer s.store.mu.Unlock()
+	s.meta.Size = int64(s.Len())
+	s.store.meta = &s.meta
+	s.store.state = s.Bytes()
 	return nil
 }
 

@@ -155,13 +155,13 @@ type stream struct {
 	sent chan func() []cluster.Result
 }
 
-func (s *stream) Send(g cluster.Batch) error {
+func (s *stream) Send(batch cluster.Batch) error {
 	current, _, err := s.peer.lab.reach(s.peer.from, s.peer.to)
 	if err != nil || current != s.service || s.ctx.Err() != nil {
 		s.sent <- nil
 		return errNoLink
 	}
-	s.sent <- s.service.Submit(s.ctx, g)
+	s.sent <- s.service.Submit(s.ctx, batch)
 	return nil
 }
 

@@ -59,10 +59,10 @@ func NewList(signed string) List {
 }
 
 // At returns the text of the cursor that continues the list at offset.
-func (c List) At(offset uint64) string {
+func (l List) At(offset uint64) string {
 	raw := binary.AppendUvarint(make([]byte, 0, binary.MaxVarintLen64+crc32.Size), offset)
-	raw = binary.BigEndian.AppendUint32(raw, crc32.Update(c.checksum, crc32.IEEETable, raw))
-	return c.signed + offsetSeparator + base64.RawURLEncoding.EncodeToString(raw)
+	raw = binary.BigEndian.AppendUint32(raw, crc32.Update(l.checksum, crc32.IEEETable, raw))
+	return l.signed + offsetSeparator + base64.RawURLEncoding.EncodeToString(raw)
 }
 
 // Text encodes c and signs it with mac, which comes from NewMAC.

@@ -257,24 +257,24 @@ const checkEvery = 1 << 20
 // Write fails once the node stops, so that Close does not have to wait for the
 // rest of the snapshot. It also fails if the disk is filling up, because the
 // log needs the space. Raft then removes the snapshot.
-func (k *snapshotSink) Write(p []byte) (int, error) {
+func (sink *snapshotSink) Write(p []byte) (int, error) {
 	select {
-	case <-k.store.disk.opts.Stop:
+	case <-sink.store.disk.opts.Stop:
 		return 0, ErrAbandoned
 	default:
 	}
-	k.untilCheck -= len(p)
-	if k.untilCheck < 0 {
-		if err := k.store.disk.RequireSpace(0, LastReserve); err != nil {
+	sink.untilCheck -= len(p)
+	if sink.untilCheck < 0 {
+		if err := sink.store.disk.RequireSpace(0, LastReserve); err != nil {
 			return 0, err
 		}
-		k.untilCheck = checkEvery
+		sink.untilCheck = checkEvery
 	}
-	if _, err := k.verifier.Write(p); err != nil {
+	if _, err := sink.verifier.Write(p); err != nil {
 		return 0, err
 	}
-	k.meta.Size += int64(len(p))
-	return k.SnapshotSink.Write(p)
+	sink.meta.Size += int64(len(p))
+	return sink.SnapshotSink.Write(p)
 }
 
 // ErrAbandoned is returned by writes to a snapshot once the node is stopping.
@@ -286,54 +286,54 @@ var ErrAbandoned = errors.New("the node stops; the data is still in its log")
 var ErrObsolete = errors.New("the node has received a newer snapshot in the meantime")
 
 // end marks the sink as closed or canceled, and reports whether it was still open.
-func (k *snapshotSink) end() bool {
-	if k.done {
+func (sink *snapshotSink) end() bool {
+	if sink.done {
 		return false
 	}
-	k.done = true
+	sink.done = true
 	return true
 }
 
 // Cancel removes the snapshot.
-func (k *snapshotSink) Cancel() error {
-	if !k.end() {
+func (sink *snapshotSink) Cancel() error {
+	if !sink.end() {
 		return nil
 	}
-	defer k.store.sinks.Add(-1)
-	return k.SnapshotSink.Cancel()
+	defer sink.store.sinks.Add(-1)
+	return sink.SnapshotSink.Cancel()
 }
 
 // Close makes the snapshot durable. It syncs the audit trail first, because Raft then deletes the
 // log entries from which the trail could be rebuilt.
-func (k *snapshotSink) Close() error {
-	if !k.end() {
+func (sink *snapshotSink) Close() error {
+	if !sink.end() {
 		return nil
 	}
-	s := k.store
+	s := sink.store
 	defer s.sinks.Add(-1)
 
-	if err := k.verifier.Close(); err != nil {
-		return errors.Join(err, k.SnapshotSink.Cancel())
+	if err := sink.verifier.Close(); err != nil {
+		return errors.Join(err, sink.SnapshotSink.Cancel())
 	}
 	if err := s.disk.Trail.Sync(); err != nil {
-		return errors.Join(err, k.SnapshotSink.Cancel())
+		return errors.Join(err, sink.SnapshotSink.Cancel())
 	}
 
-	if err := k.SnapshotSink.Close(); err != nil {
+	if err := sink.SnapshotSink.Close(); err != nil {
 		return err
 	}
 	if s.dir != "" {
-		if err := writeMetaChecksum(filepath.Join(s.dir, k.ID())); err != nil {
+		if err := writeMetaChecksum(filepath.Join(s.dir, sink.ID())); err != nil {
 			return err
 		}
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if k.meta.Index < s.current.Index {
+	if sink.meta.Index < s.current.Index {
 		return ErrObsolete
 	}
-	s.current = k.meta
+	s.current = sink.meta
 	s.disk.Log.base.Store(s.marked)
 	return nil
 }

@@ -129,7 +129,7 @@ func (t *Transport) raftHasLeader() bool {
 // still a follower in the given term.
 func (t *Transport) mayCampaign(term uint64) bool {
 	return t.raft.State() == raft.Follower && t.raft.CurrentTerm() == term && t.node.Err() == nil &&
-		t.VoteStatus() == MayVote && slices.ContainsFunc(t.Voters(), func(m raft.Server) bool { return m.ID == t.conf.LocalID })
+		t.VoteStatus() == MayVote && slices.ContainsFunc(t.Voters(), func(server raft.Server) bool { return server.ID == t.conf.LocalID })
 }
 
 // whyLost checks whether the leader at addr is lost, given the time of its last message. It returns a reason
@@ -191,7 +191,7 @@ func (t *Transport) replaceLeader(ctx context.Context, lost raft.ServerID, term 
 	responses := t.requestPreVotes(ctx, voters, term+1, last)
 
 	granted := map[raft.ServerID]bool{t.conf.LocalID: true}
-	isMissing := func(m raft.Server) bool { return m.ID != lost && !granted[m.ID] }
+	isMissing := func(server raft.Server) bool { return server.ID != lost && !granted[server.ID] }
 	var wonAt time.Time
 	for !t.raftHasLeader() && t.mayCampaign(term) {
 		switch {

@@ -7,4 +7,4 @@ import (
 )
 
 // withFaults does nothing without the build tag "faults".
-func withFaults(t *network) raft.Transport { return t }
+func withFaults(n *network) raft.Transport { return n }

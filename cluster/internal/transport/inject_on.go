@@ -17,7 +17,7 @@ import (
 // an address, and the delay for messages to that address.
 type slowNetwork struct{ *network }
 
-func withFaults(t *network) raft.Transport { return &slowNetwork{t} }
+func withFaults(n *network) raft.Transport { return &slowNetwork{n} }
 
 // delayMessage sleeps if the control file "slow-to" names target.
 func delayMessage(target raft.ServerAddress) {

@@ -115,12 +115,12 @@ func isHarmless(err error) bool {
 	return strings.Contains(err.Error(), "failed to make TimeoutNow RPC")
 }
 
-// RequestCampaign asks voter m to start an election immediately. The request bypasses the local Raft main
-// loop. Unlike a leadership transfer, it does not first pause writes and bring m up to date, so another voter
+// RequestCampaign asks the given voter to start an election immediately. The request bypasses the local Raft main
+// loop. Unlike a leadership transfer, it does not first pause writes and bring the voter up to date, so another voter
 // may win.
-func (t *Transport) RequestCampaign(m raft.Server) error {
+func (t *Transport) RequestCampaign(server raft.Server) error {
 	request := &raft.TimeoutNowRequest{RPCHeader: t.header()}
-	return retryOnStaleConn(func() error { return t.TimeoutNow(m.ID, m.Address, request, new(raft.TimeoutNowResponse)) })
+	return retryOnStaleConn(func() error { return t.TimeoutNow(server.ID, server.Address, request, new(raft.TimeoutNowResponse)) })
 }
 
 // TimeoutNow asks the target of a leadership transfer to start an election. Raft accepts no writes during

@@ -197,7 +197,7 @@ func (t *Transport) Member(id raft.ServerID) (raft.Server, bool) {
 
 // Voters returns the voters in the latest configuration.
 func (t *Transport) Voters() []raft.Server {
-	return slices.DeleteFunc(slices.Clone(t.Members()), func(m raft.Server) bool { return m.Suffrage != raft.Voter })
+	return slices.DeleteFunc(slices.Clone(t.Members()), func(server raft.Server) bool { return server.Suffrage != raft.Voter })
 }
 
 // Close stops listening. Raft calls it on shutdown.

@@ -31,18 +31,18 @@ type backupContent struct {
 func (c *client) backUp(ctx context.Context) {
 	for wait.Sleep(ctx, 300*time.Millisecond) {
 		n := c.anyNode()
-		a := &backupContent{operation: operation{client: c.number, node: n.name(), call: c.history.now()}}
+		content := &backupContent{operation: operation{client: c.number, node: n.name(), call: c.history.now()}}
 		data, err := c.receiveBackup(ctx, n, "")
 		c.expect("backup", n, err)
 		if err != nil {
 			continue
 		}
-		a.ret = c.history.now()
-		if err := a.restore(data); err != nil {
+		content.ret = c.history.now()
+		if err := content.restore(data); err != nil {
 			c.history.violation("backup of %s cannot be restored: %v", n.name(), err)
 			continue
 		}
-		c.history.addBackup(a)
+		c.history.addBackup(content)
 	}
 }
 
@@ -96,10 +96,10 @@ func (c *backupContent) restore(data []byte) error {
 	return nil
 }
 
-func (h *history) addBackup(a *backupContent) {
+func (h *history) addBackup(content *backupContent) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.backups = append(h.backups, a)
+	h.backups = append(h.backups, content)
 }
 
 // wrongBackups returns a finding for each backup whose tuples differ from the result of replaying

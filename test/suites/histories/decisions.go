@@ -30,8 +30,8 @@ func (v *verifier) wrongDecisions() []string {
 		return []string{err.Error()}
 	}
 
-	checks := slices.DeleteFunc(slices.Clone(v.history.checks), func(a *checkResult) bool {
-		return !inWorld(a.query.Object.Type)
+	checks := slices.DeleteFunc(slices.Clone(v.history.checks), func(result *checkResult) bool {
+		return !inWorld(result.query.Object.Type)
 	})
 	slices.SortFunc(checks, func(a, b *checkResult) int { return cmp.Compare(a.rev, b.rev) })
 

@@ -188,16 +188,16 @@ func (h *history) addRead(r *read) {
 	h.reads = append(h.reads, r)
 }
 
-func (h *history) addCheck(a *checkResult) {
+func (h *history) addCheck(result *checkResult) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.checks = append(h.checks, a)
+	h.checks = append(h.checks, result)
 }
 
-func (h *history) addWatched(f *watchedChanges) {
+func (h *history) addWatched(w *watchedChanges) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.watches = append(h.watches, f)
+	h.watches = append(h.watches, w)
 }
 
 func (h *history) addStatus(s statusReport) {
@@ -206,8 +206,8 @@ func (h *history) addStatus(s statusReport) {
 	h.statuses = append(h.statuses, s)
 }
 
-func (h *history) addTenant(e *clientTenant) {
+func (h *history) addTenant(tenant *clientTenant) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.tenants = append(h.tenants, e)
+	h.tenants = append(h.tenants, tenant)
 }

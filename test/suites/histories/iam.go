@@ -381,7 +381,7 @@ func (r *iamRun) check() (allowed, denied, unsure int) {
 
 // tooOld describes how a result violates its requested consistency level. It returns "" if there is no
 // violation.
-func (r *iamRun) tooOld(a iamResult) string {
+func (r *iamRun) tooOld(result iamResult) string {
 	newestAckedBy := func(at timestamp) uint64 {
 		i, _ := slices.BinarySearchFunc(r.acks, at, func(x ack, at timestamp) int { return int(x.time - at) })
 		if i == 0 {
@@ -390,14 +390,15 @@ func (r *iamRun) tooOld(a iamResult) string {
 		return r.acks[i-1].rev
 	}
 	switch {
-	case a.level == exactly && a.rev != a.tokenRev:
-		return fmt.Sprintf("revision %d, asked at %d", a.rev, a.tokenRev)
-	case a.level == atLeast && a.rev < a.tokenRev:
-		return fmt.Sprintf("revision %d, asked at least at %d", a.rev, a.tokenRev)
-	case a.level == latest && a.rev < newestAckedBy(a.call):
-		return fmt.Sprintf("revision %d at latest, after %d was acknowledged", a.rev, newestAckedBy(a.call))
-	case a.level == anyLevel && a.rev < newestAckedBy(a.call-maxIAMStaleness):
-		return fmt.Sprintf("revision %d at any, more than %v after %d was acknowledged", a.rev, time.Duration(maxIAMStaleness), newestAckedBy(a.call-maxIAMStaleness))
+	case result.level == exactly && result.rev != result.tokenRev:
+		return fmt.Sprintf("revision %d, asked at %d", result.rev, result.tokenRev)
+	case result.level == atLeast && result.rev < result.tokenRev:
+		return fmt.Sprintf("revision %d, asked at least at %d", result.rev, result.tokenRev)
+	case result.level == latest && result.rev < newestAckedBy(result.call):
+		return fmt.Sprintf("revision %d at latest, after %d was acknowledged", result.rev, newestAckedBy(result.call))
+	case result.level == anyLevel && result.rev < newestAckedBy(result.call-maxIAMStaleness):
+		return fmt.Sprintf("revision %d at any, more than %v after %d was acknowledged",
+			result.rev, time.Duration(maxIAMStaleness), newestAckedBy(result.call-maxIAMStaleness))
 	}
 	return ""
 }

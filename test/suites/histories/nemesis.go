@@ -168,79 +168,79 @@ func (p plan) checkFaults() error {
 
 // injectFaults injects random faults from candidates, one at a time, until ctx ends. It undoes the last fault
 // before it returns.
-func (m *nemesis) injectFaults(ctx context.Context, candidates []fault) error {
-	for len(candidates) > 0 && wait.Sleep(ctx, m.faultInterval()) {
-		if err := m.inject(ctx, candidates[m.rand.IntN(len(candidates))]); err != nil {
+func (nem *nemesis) injectFaults(ctx context.Context, candidates []fault) error {
+	for len(candidates) > 0 && wait.Sleep(ctx, nem.faultInterval()) {
+		if err := nem.inject(ctx, candidates[nem.rand.IntN(len(candidates))]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (m *nemesis) inject(ctx context.Context, f fault) error {
-	n := m.cluster.nodes[m.rand.IntN(len(m.cluster.nodes))]
+func (nem *nemesis) inject(ctx context.Context, f fault) error {
+	n := nem.cluster.nodes[nem.rand.IntN(len(nem.cluster.nodes))]
 	if f.leader {
-		n = m.cluster.leader(ctx)
+		n = nem.cluster.leader(ctx)
 		if n == nil {
 			return nil
 		}
 	}
-	if !m.quiet {
-		m.logf("%s: %s", f.name, n.name())
+	if !nem.quiet {
+		nem.logf("%s: %s", f.name, n.name())
 	}
-	if err := f.inject(m, ctx, n); err != nil {
+	if err := f.inject(nem, ctx, n); err != nil {
 		return fmt.Errorf("%s %s: %w", f.name, n.name(), err)
 	}
 	return nil
 }
 
 // randomDuration returns a random duration of at least lo and less than hi milliseconds.
-func (m *nemesis) randomDuration(lo, hi int) time.Duration {
-	return time.Duration(lo+m.rand.IntN(hi-lo)) * time.Millisecond
+func (nem *nemesis) randomDuration(lo, hi int) time.Duration {
+	return time.Duration(lo+nem.rand.IntN(hi-lo)) * time.Millisecond
 }
 
 // faultInterval returns a random time to wait between two faults.
-func (m *nemesis) faultInterval() time.Duration {
-	if m.rapid {
-		return m.randomDuration(20, 500)
+func (nem *nemesis) faultInterval() time.Duration {
+	if nem.rapid {
+		return nem.randomDuration(20, 500)
 	}
-	return m.randomDuration(300, 1500)
+	return nem.randomDuration(300, 1500)
 }
 
 // hold lets a fault last for a random time of up to a few seconds, or until ctx ends.
-func (m *nemesis) hold(ctx context.Context) {
+func (nem *nemesis) hold(ctx context.Context) {
 	hi := 4000
-	if m.rapid {
+	if nem.rapid {
 		hi = 1500
 	}
-	wait.Sleep(ctx, m.randomDuration(300, hi))
+	wait.Sleep(ctx, nem.randomDuration(300, hi))
 }
 
 // killFor kills n and restarts it after a while.
-func (m *nemesis) killFor(ctx context.Context, n *node) error {
+func (nem *nemesis) killFor(ctx context.Context, n *node) error {
 	if err := n.kill(); err != nil {
 		return err
 	}
-	m.hold(ctx)
-	return m.cluster.start(n)
+	nem.hold(ctx)
+	return nem.cluster.start(n)
 }
 
 // restart kills a node and restarts it immediately.
-func (m *nemesis) restart(_ context.Context, n *node) error {
+func (nem *nemesis) restart(_ context.Context, n *node) error {
 	if err := n.kill(); err != nil {
 		return err
 	}
-	return m.cluster.start(n)
+	return nem.cluster.start(n)
 }
 
-func (m *nemesis) killAll(_ context.Context, _ *node) error {
+func (nem *nemesis) killAll(_ context.Context, _ *node) error {
 	nothing := func(*node) error { return nil }
-	return m.endAll(nothing, nothing)
+	return nem.endAll(nothing, nothing)
 }
 
 // changeAllAddresses kills all nodes and restarts them with different addresses.
-func (m *nemesis) changeAllAddresses(_ context.Context, _ *node) error {
-	return m.endAll(func(*node) error { return nil }, func(n *node) error {
+func (nem *nemesis) changeAllAddresses(_ context.Context, _ *node) error {
+	return nem.endAll(func(*node) error { return nil }, func(n *node) error {
 		n.addressChanges.Add(1)
 		return nil
 	})
@@ -248,178 +248,180 @@ func (m *nemesis) changeAllAddresses(_ context.Context, _ *node) error {
 
 // endAll kills all nodes in random order, and then restarts them in random order. For each node, it calls
 // beforeKill just before the kill and afterExit once the process has ended.
-func (m *nemesis) endAll(beforeKill, afterExit func(*node) error) error {
+func (nem *nemesis) endAll(beforeKill, afterExit func(*node) error) error {
 	var err error
-	for _, i := range m.rand.Perm(len(m.cluster.nodes)) {
-		n := m.cluster.nodes[i]
+	for _, i := range nem.rand.Perm(len(nem.cluster.nodes)) {
+		n := nem.cluster.nodes[i]
 		n.expectExit()
 		err = errors.Join(err, beforeKill(n), n.signal(syscall.SIGKILL, true))
 	}
-	for _, n := range m.cluster.nodes {
+	for _, n := range nem.cluster.nodes {
 		n.end(nodeTimeout)
 		err = errors.Join(err, afterExit(n))
 	}
-	for _, i := range m.rand.Perm(len(m.cluster.nodes)) {
-		err = errors.Join(err, m.cluster.start(m.cluster.nodes[i]))
+	for _, i := range nem.rand.Perm(len(nem.cluster.nodes)) {
+		err = errors.Join(err, nem.cluster.start(nem.cluster.nodes[i]))
 	}
 	return err
 }
 
 // losePower simulates a power loss on n and then restarts it. Unsynced data is lost.
-func (m *nemesis) losePower(_ context.Context, n *node) error {
+func (nem *nemesis) losePower(_ context.Context, n *node) error {
 	n.expectExit()
 	if err := errors.Join(n.breakDisk(), n.kill(), n.repairDisk()); err != nil {
 		return err
 	}
-	return m.cluster.start(n)
+	return nem.cluster.start(n)
 }
 
-func (m *nemesis) losePowerOfAll(_ context.Context, _ *node) error {
-	return m.endAll((*node).breakDisk, (*node).repairDisk)
+func (nem *nemesis) losePowerOfAll(_ context.Context, _ *node) error {
+	return nem.endAll((*node).breakDisk, (*node).repairDisk)
 }
 
 // stopFor suspends the process of n for a while.
-func (m *nemesis) stopFor(ctx context.Context, n *node) error {
+func (nem *nemesis) stopFor(ctx context.Context, n *node) error {
 	if err := n.signal(syscall.SIGSTOP, false); err != nil {
 		return err
 	}
-	m.hold(ctx)
+	nem.hold(ctx)
 	return n.signal(syscall.SIGCONT, false)
 }
 
 // endAndStart sends SIGTERM, as an operator does, and restarts the node.
-func (m *nemesis) endAndStart(_ context.Context, n *node) error {
+func (nem *nemesis) endAndStart(_ context.Context, n *node) error {
 	if err := n.signal(syscall.SIGTERM, true); err != nil {
 		return err
 	}
 	n.end(nodeTimeout)
-	return m.cluster.start(n)
+	return nem.cluster.start(n)
 }
 
 // cutFor is like cutWhile, but the cuts last for a random time.
-func (m *nemesis) cutFor(ctx context.Context, cuts ...[2][]int) error {
-	return m.cutWhile(func() { m.hold(ctx) }, cuts...)
+func (nem *nemesis) cutFor(ctx context.Context, cuts ...[2][]int) error {
+	return nem.cutWhile(func() { nem.hold(ctx) }, cuts...)
 }
 
 // cutWhile partitions the network while the function wait runs. Each cut is a pair {senders, receivers} of
 // node index lists. Packets from the senders to the receivers are dropped.
-func (m *nemesis) cutWhile(wait func(), cuts ...[2][]int) error {
+func (nem *nemesis) cutWhile(wait func(), cuts ...[2][]int) error {
 	for _, c := range cuts {
-		if err := m.cluster.net.cut(c[0], c[1]); err != nil {
+		if err := nem.cluster.net.cut(c[0], c[1]); err != nil {
 			return err
 		}
 	}
 	wait()
-	return m.cluster.net.heal()
+	return nem.cluster.net.heal()
 }
 
-func (m *nemesis) otherIndexes(n *node) []int { return indexesExcept(len(m.cluster.nodes), n.index) }
+func (nem *nemesis) otherIndexes(n *node) []int {
+	return indexesExcept(len(nem.cluster.nodes), n.index)
+}
 
 // cutOff drops the packets between n and all other nodes, in both directions.
-func (m *nemesis) cutOff(ctx context.Context, n *node) error {
-	one, rest := []int{n.index}, m.otherIndexes(n)
-	return m.cutFor(ctx, [2][]int{one, rest}, [2][]int{rest, one})
+func (nem *nemesis) cutOff(ctx context.Context, n *node) error {
+	one, rest := []int{n.index}, nem.otherIndexes(n)
+	return nem.cutFor(ctx, [2][]int{one, rest}, [2][]int{rest, one})
 }
 
 // cutIncoming drops the packets to n.
-func (m *nemesis) cutIncoming(ctx context.Context, n *node) error {
-	return m.cutFor(ctx, [2][]int{m.otherIndexes(n), {n.index}})
+func (nem *nemesis) cutIncoming(ctx context.Context, n *node) error {
+	return nem.cutFor(ctx, [2][]int{nem.otherIndexes(n), {n.index}})
 }
 
 // cutOutgoing drops the packets from n.
-func (m *nemesis) cutOutgoing(ctx context.Context, n *node) error {
-	return m.cutFor(ctx, [2][]int{{n.index}, m.otherIndexes(n)})
+func (nem *nemesis) cutOutgoing(ctx context.Context, n *node) error {
+	return nem.cutFor(ctx, [2][]int{{n.index}, nem.otherIndexes(n)})
 }
 
 // rejectAll simulates a firewall that rejects connections from all other nodes to n. The other nodes conclude
 // that n is dead, and elect a new leader before n notices.
-func (m *nemesis) rejectAll(ctx context.Context, n *node) error {
-	return m.rejectFor(ctx, n, m.otherIndexes(n))
+func (nem *nemesis) rejectAll(ctx context.Context, n *node) error {
+	return nem.rejectFor(ctx, n, nem.otherIndexes(n))
 }
 
 // rejectMajority splits off n together with one follower. Connections from the remaining nodes to n are
 // rejected, and their packets to the follower are dropped.
-func (m *nemesis) rejectMajority(ctx context.Context, n *node) error {
-	rest := m.otherIndexes(n)
-	m.rand.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
-	if err := m.cluster.net.cut(rest[1:], rest[:1]); err != nil {
+func (nem *nemesis) rejectMajority(ctx context.Context, n *node) error {
+	rest := nem.otherIndexes(n)
+	nem.rand.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
+	if err := nem.cluster.net.cut(rest[1:], rest[:1]); err != nil {
 		return err
 	}
-	return m.rejectFor(ctx, n, rest[1:])
+	return nem.rejectFor(ctx, n, rest[1:])
 }
 
 // rejectOne makes n reject connections from one other node, which then concludes that n is dead.
-func (m *nemesis) rejectOne(ctx context.Context, n *node) error {
-	rest := m.otherIndexes(n)
-	return m.rejectFor(ctx, n, rest[m.rand.IntN(len(rest)):][:1])
+func (nem *nemesis) rejectOne(ctx context.Context, n *node) error {
+	rest := nem.otherIndexes(n)
+	return nem.rejectFor(ctx, n, rest[nem.rand.IntN(len(rest)):][:1])
 }
 
 // rejectFor makes n refuse connections from the given nodes for a random time. Packets from n to those nodes
 // are dropped.
-func (m *nemesis) rejectFor(ctx context.Context, n *node, rejected []int) error {
-	if err := m.cluster.net.reject(rejected, n.index); err != nil {
+func (nem *nemesis) rejectFor(ctx context.Context, n *node, rejected []int) error {
+	if err := nem.cluster.net.reject(rejected, n.index); err != nil {
 		return err
 	}
-	return m.cutFor(ctx, [2][]int{{n.index}, rejected})
+	return nem.cutFor(ctx, [2][]int{{n.index}, rejected})
 }
 
 // cutPair separates n from a random other node for a while.
-func (m *nemesis) cutPair(ctx context.Context, n *node) error {
-	return m.cutFor(ctx, m.randomPairCuts(n)...)
+func (nem *nemesis) cutPair(ctx context.Context, n *node) error {
+	return nem.cutFor(ctx, nem.randomPairCuts(n)...)
 }
 
 // cutPairLong separates n from a random other node for about 20 seconds, which is twice the
 // staleness limit of consistency "any".
-func (m *nemesis) cutPairLong(ctx context.Context, n *node) error {
-	return m.cutWhile(func() { wait.Sleep(ctx, m.randomDuration(18_000, 22_000)) }, m.randomPairCuts(n)...)
+func (nem *nemesis) cutPairLong(ctx context.Context, n *node) error {
+	return nem.cutWhile(func() { wait.Sleep(ctx, nem.randomDuration(18_000, 22_000)) }, nem.randomPairCuts(n)...)
 }
 
 // randomPairCuts returns the cuts between n and a random other node.
-func (m *nemesis) randomPairCuts(n *node) [][2][]int {
-	rest := m.otherIndexes(n)
-	other := rest[m.rand.IntN(len(rest)):][:1]
+func (nem *nemesis) randomPairCuts(n *node) [][2][]int {
+	rest := nem.otherIndexes(n)
+	other := rest[nem.rand.IntN(len(rest)):][:1]
 	return [][2][]int{{{n.index}, other}, {other, {n.index}}}
 }
 
 // split separates the nodes into two random halves.
-func (m *nemesis) split(ctx context.Context, _ *node) error {
-	order := m.rand.Perm(len(m.cluster.nodes))
+func (nem *nemesis) split(ctx context.Context, _ *node) error {
+	order := nem.rand.Perm(len(nem.cluster.nodes))
 	one, other := order[:len(order)/2], order[len(order)/2:]
-	return m.cutFor(ctx, [2][]int{one, other}, [2][]int{other, one})
+	return nem.cutFor(ctx, [2][]int{one, other}, [2][]int{other, one})
 }
 
 // splitButOne splits the cluster into two halves, except for one node that stays connected to both.
-func (m *nemesis) splitButOne(ctx context.Context, _ *node) error {
-	order := m.rand.Perm(len(m.cluster.nodes))[1:]
+func (nem *nemesis) splitButOne(ctx context.Context, _ *node) error {
+	order := nem.rand.Perm(len(nem.cluster.nodes))[1:]
 	one, other := order[:len(order)/2], order[len(order)/2:]
-	return m.cutFor(ctx, [2][]int{one, other}, [2][]int{other, one})
+	return nem.cutFor(ctx, [2][]int{one, other}, [2][]int{other, one})
 }
 
 // freeze suspends n for longer than the staleness limit of consistency "any". It cuts n off from
 // the other nodes before resuming it, so that n wakes up with stale data and cannot catch up.
-func (m *nemesis) freeze(ctx context.Context, n *node) error {
+func (nem *nemesis) freeze(ctx context.Context, n *node) error {
 	if err := n.signal(syscall.SIGSTOP, false); err != nil {
 		return err
 	}
-	wait.Sleep(ctx, m.randomDuration(11_000, 14_000))
-	one, rest := []int{n.index}, m.otherIndexes(n)
-	err := errors.Join(m.cluster.net.cut(one, rest), m.cluster.net.cut(rest, one), n.signal(syscall.SIGCONT, false))
-	m.hold(ctx)
-	return errors.Join(err, m.cluster.net.heal())
+	wait.Sleep(ctx, nem.randomDuration(11_000, 14_000))
+	one, rest := []int{n.index}, nem.otherIndexes(n)
+	err := errors.Join(nem.cluster.net.cut(one, rest), nem.cluster.net.cut(rest, one), n.signal(syscall.SIGCONT, false))
+	nem.hold(ctx)
+	return errors.Join(err, nem.cluster.net.heal())
 }
 
 // demoteFor makes n a nonvoter for a while and then promotes it again. A failed demotion is only logged,
 // because the cluster may legitimately reject it, or may apply it despite returning an error.
-func (m *nemesis) demoteFor(ctx context.Context, n *node) error {
+func (nem *nemesis) demoteFor(ctx context.Context, n *node) error {
 	anyNode := func() pb.ClusterServiceClient {
-		return pb.NewClusterServiceClient(m.cluster.conns[m.rand.IntN(len(m.cluster.nodes))])
+		return pb.NewClusterServiceClient(nem.cluster.conns[nem.rand.IntN(len(nem.cluster.nodes))])
 	}
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeTimeout)
 	defer cancel()
-	if _, err := anyNode().DemoteNode(wait, &pb.DemoteNodeRequest{NodeId: n.name()}); err != nil && !m.quiet {
-		m.logf("demote %s: %v", n.name(), err)
+	if _, err := anyNode().DemoteNode(wait, &pb.DemoteNodeRequest{NodeId: n.name()}); err != nil && !nem.quiet {
+		nem.logf("demote %s: %v", n.name(), err)
 	}
-	m.hold(ctx)
+	nem.hold(ctx)
 	return retryUntil(wait, func() error {
 		attempt, cancel := context.WithTimeout(wait, 10*time.Second)
 		defer cancel()
@@ -430,13 +432,13 @@ func (m *nemesis) demoteFor(ctx context.Context, n *node) error {
 
 // transfer asks a random node to make n the leader. An error is only logged, because the cluster may
 // legitimately reject the transfer.
-func (m *nemesis) transfer(ctx context.Context, n *node) error {
-	contacted := m.rand.IntN(len(m.cluster.nodes))
+func (nem *nemesis) transfer(ctx context.Context, n *node) error {
+	contacted := nem.rand.IntN(len(nem.cluster.nodes))
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	_, err := pb.NewClusterServiceClient(m.cluster.conns[contacted]).TransferLeadership(ctx, &pb.TransferLeadershipRequest{NodeId: n.name()})
-	if err != nil && !m.quiet {
-		m.logf("transfer to %s: %v", n.name(), err)
+	_, err := pb.NewClusterServiceClient(nem.cluster.conns[contacted]).TransferLeadership(ctx, &pb.TransferLeadershipRequest{NodeId: n.name()})
+	if err != nil && !nem.quiet {
+		nem.logf("transfer to %s: %v", n.name(), err)
 	}
 	return nil
 }

@@ -39,99 +39,99 @@ const (
 var clockJumps = []time.Duration{15 * time.Minute, time.Hour, 365 * 24 * time.Hour}
 
 // jumpClocks sets the clocks of one, some or all nodes far ahead or far behind.
-func (m *nemesis) jumpClocks(ctx context.Context, _ *node) error {
-	order := m.rand.Perm(len(m.cluster.nodes))
-	jump := clockJumps[m.rand.IntN(len(clockJumps))]
-	if m.rand.IntN(2) == 0 {
+func (nem *nemesis) jumpClocks(ctx context.Context, _ *node) error {
+	order := nem.rand.Perm(len(nem.cluster.nodes))
+	jump := clockJumps[nem.rand.IntN(len(clockJumps))]
+	if nem.rand.IntN(2) == 0 {
 		jump = -jump
 	}
-	return m.shiftClocks(ctx, order[:1+m.rand.IntN(len(order))], jump)
+	return nem.shiftClocks(ctx, order[:1+nem.rand.IntN(len(order))], jump)
 }
 
-func (m *nemesis) jumpAllClocksAhead(ctx context.Context, _ *node) error {
-	return m.shiftClocks(ctx, m.rand.Perm(len(m.cluster.nodes)), clockJumps[m.rand.IntN(len(clockJumps))])
+func (nem *nemesis) jumpAllClocksAhead(ctx context.Context, _ *node) error {
+	return nem.shiftClocks(ctx, nem.rand.Perm(len(nem.cluster.nodes)), clockJumps[nem.rand.IntN(len(clockJumps))])
 }
 
 // stepAllClocks steps all clocks by a few seconds, as a wrong NTP server does.
-func (m *nemesis) stepAllClocks(ctx context.Context, _ *node) error {
+func (nem *nemesis) stepAllClocks(ctx context.Context, _ *node) error {
 	limit := int(maxClockError.Milliseconds())
-	return m.shiftClocks(ctx, m.rand.Perm(len(m.cluster.nodes)), m.randomDuration(-limit, limit))
+	return nem.shiftClocks(ctx, nem.rand.Perm(len(nem.cluster.nodes)), nem.randomDuration(-limit, limit))
 }
 
 // slewClock sets n's clock back, and then corrects it as NTP does. The wall clock and the monotonic clock
 // both run fast for a while, and a final step removes the remaining error.
-func (m *nemesis) slewClock(ctx context.Context, n *node) error {
+func (nem *nemesis) slewClock(ctx context.Context, n *node) error {
 	const interval = 50 * time.Millisecond
 	// The monotonic clock never goes back, so start from the offset that earlier slews left. The file does
 	// not exist before the first slew.
 	text, _ := os.ReadFile(filepath.Join(n.control(), "mono"))
 	gained, _ := time.ParseDuration(string(text))
-	behind := m.randomDuration(100, int(maxClockError.Milliseconds()))
-	err := m.enableFault(n, "clock", (-behind).String())
-	for steps := m.randomDuration(1000, 8000) / interval; steps > 0 && behind > 0 && wait.Sleep(ctx, interval); steps-- {
+	behind := nem.randomDuration(100, int(maxClockError.Milliseconds()))
+	err := nem.enableFault(n, "clock", (-behind).String())
+	for steps := nem.randomDuration(1000, 8000) / interval; steps > 0 && behind > 0 && wait.Sleep(ctx, interval); steps-- {
 		behind -= interval / slewRate
 		gained += interval / slewRate
-		err = errors.Join(err, m.enableFault(n, "clock", (-behind).String()), m.enableFault(n, "mono", gained.String()))
+		err = errors.Join(err, nem.enableFault(n, "clock", (-behind).String()), nem.enableFault(n, "mono", gained.String()))
 	}
-	return errors.Join(err, m.disableFault(n, "clock"), m.awaitRightTime(context.WithoutCancel(ctx)))
+	return errors.Join(err, nem.disableFault(n, "clock"), nem.awaitRightTime(context.WithoutCancel(ctx)))
 }
 
 // leapClocks makes n's wall clock and monotonic clock both jump a day ahead, as a faulty virtual machine
 // migration does. It then corrects the wall clock, as NTP does, and tries to make n the leader. It returns an
 // error if any node's time stays wrong.
-func (m *nemesis) leapClocks(ctx context.Context, n *node) error {
+func (nem *nemesis) leapClocks(ctx context.Context, n *node) error {
 	detached := context.WithoutCancel(ctx)
 	// The monotonic clock never goes back, so start from the offset that earlier leaps left. The file does
 	// not exist before the first leap.
 	text, _ := os.ReadFile(filepath.Join(n.control(), "leap"))
 	gained, _ := time.ParseDuration(string(text))
 	gained += 24 * time.Hour
-	grants := m.grantBriefly(detached)
-	err := m.enableFault(n, "leap", gained.String())
+	grants := nem.grantBriefly(detached)
+	err := nem.enableFault(n, "leap", gained.String())
 	wait.Sleep(detached, clockJumpTime)
-	revoked := m.revoke(detached, grants)
-	m.hold(ctx)
-	err = errors.Join(err, m.enableFault(n, "leap-repair", (-gained).String()), m.awaitRightTime(detached), m.transfer(detached, n))
-	return errors.Join(err, m.awaitRightTime(detached), m.requireRevoked(detached, revoked))
+	revoked := nem.revoke(detached, grants)
+	nem.hold(ctx)
+	err = errors.Join(err, nem.enableFault(n, "leap-repair", (-gained).String()), nem.awaitRightTime(detached), nem.transfer(detached, n))
+	return errors.Join(err, nem.awaitRightTime(detached), nem.requireRevoked(detached, revoked))
 }
 
 // shiftClocks shifts the clocks of the nodes with the given indexes by jump for a while, and revokes some
 // grants in the meantime. It returns an error if a node's decision time is too far off, or if a revoked grant
 // comes back.
-func (m *nemesis) shiftClocks(ctx context.Context, indexes []int, jump time.Duration) error {
+func (nem *nemesis) shiftClocks(ctx context.Context, indexes []int, jump time.Duration) error {
 	// Finish the checks even if the run ends, so that no violation is missed.
 	detached := context.WithoutCancel(ctx)
-	grants := m.grantBriefly(detached)
+	grants := nem.grantBriefly(detached)
 	var err error
 	for _, i := range indexes {
-		err = errors.Join(err, m.enableFault(m.cluster.nodes[i], "clock", jump.String()))
+		err = errors.Join(err, nem.enableFault(nem.cluster.nodes[i], "clock", jump.String()))
 	}
 	wait.Sleep(detached, clockJumpTime)
-	revoked := m.revoke(detached, grants)
-	m.hold(ctx)
-	for _, n := range m.cluster.nodes {
+	revoked := nem.revoke(detached, grants)
+	nem.hold(ctx)
+	for _, n := range nem.cluster.nodes {
 		// Ignore errors: another fault may have stopped the node, and a node rejects checks if the majority
 		// disagrees with its clock.
-		if ahead, checkErr := m.timeAhead(detached, n); checkErr == nil && (ahead < -maxTimeError || ahead > max(jump, 0)+maxTimeError) {
+		if ahead, checkErr := nem.timeAhead(detached, n); checkErr == nil && (ahead < -maxTimeError || ahead > max(jump, 0)+maxTimeError) {
 			err = errors.Join(err, fmt.Errorf("time: %s decides at a time that is %v ahead", n.name(), ahead))
 		}
-		if 2*len(indexes) < len(m.cluster.nodes) {
-			err = errors.Join(err, m.awaitOutvoted(detached, n))
+		if 2*len(indexes) < len(nem.cluster.nodes) {
+			err = errors.Join(err, nem.awaitOutvoted(detached, n))
 		}
 	}
 	for _, i := range indexes {
-		err = errors.Join(err, m.disableFault(m.cluster.nodes[i], "clock"))
+		err = errors.Join(err, nem.disableFault(nem.cluster.nodes[i], "clock"))
 	}
-	return errors.Join(err, m.awaitRightTime(detached), m.requireRevoked(detached, revoked))
+	return errors.Join(err, nem.awaitRightTime(detached), nem.requireRevoked(detached, revoked))
 }
 
 // awaitOutvoted waits until n's decision time is no longer far in the future. A node may trust its own fast
 // clock until it hears from a majority of nodes that agree on the time.
-func (m *nemesis) awaitOutvoted(ctx context.Context, n *node) error {
+func (nem *nemesis) awaitOutvoted(ctx context.Context, n *node) error {
 	limited, cancel := context.WithTimeout(ctx, clockReactionTime)
 	defer cancel()
 	return retryUntil(limited, func() error {
-		if ahead, err := m.timeAhead(ctx, n); err == nil && ahead > maxTimeError {
+		if ahead, err := nem.timeAhead(ctx, n); err == nil && ahead > maxTimeError {
 			return fmt.Errorf("time: a minority of clocks is ahead, but %s decides at a time that is %v ahead", n.name(), ahead)
 		}
 		return nil
@@ -140,15 +140,15 @@ func (m *nemesis) awaitOutvoted(ctx context.Context, n *node) error {
 
 // awaitRightTime waits until every node serves checks again, and returns an error if a node's decision time
 // differs from the real time. The cluster must recover without an operator's help.
-func (m *nemesis) awaitRightTime(ctx context.Context) error {
+func (nem *nemesis) awaitRightTime(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*nodeTimeout)
 	defer cancel()
 	// Give the nodes time to poll their fault control files.
 	wait.Sleep(ctx, 50*time.Millisecond)
-	for _, n := range m.cluster.nodes {
+	for _, n := range nem.cluster.nodes {
 		var ahead time.Duration
 		err := retryUntil(ctx, func() (err error) {
-			ahead, err = m.timeAhead(ctx, n)
+			ahead, err = nem.timeAhead(ctx, n)
 			return err
 		})
 		if err != nil {
@@ -164,11 +164,11 @@ func (m *nemesis) awaitRightTime(ctx context.Context) error {
 // timeAhead sends a check to n and returns how far its decision time is ahead of the real time. The result is
 // negative if the node is behind, and 0 if the decision time lies between the start and the end of the
 // request.
-func (m *nemesis) timeAhead(ctx context.Context, n *node) (time.Duration, error) {
+func (nem *nemesis) timeAhead(ctx context.Context, n *node) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	began := time.Now()
-	reply, err := pb.NewPermissionServiceClient(m.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
+	reply, err := pb.NewPermissionServiceClient(nem.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
 		Object:      tuplepb.Object(tuple.Object{Type: "doc", ID: "clock"}),
 		Permission:  "view",
 		Subject:     tuplepb.Subject(tuple.Subject{Type: "user", ID: "clock"}),

@@ -25,21 +25,21 @@ import (
 
 // corruptLog flips a bit in n's Raft log while n is running. It picks an entry that another node has yet to
 // receive.
-func (m *nemesis) corruptLog(ctx context.Context, n *node) error {
-	return m.corruptRunning(ctx, n, func() error {
-		st, err := m.cluster.status(ctx, n)
+func (nem *nemesis) corruptLog(ctx context.Context, n *node) error {
+	return nem.corruptRunning(ctx, n, func() error {
+		st, err := nem.cluster.status(ctx, n)
 		if err != nil {
-			return m.flipInFiles(n, "raft.db")
+			return nem.flipInFiles(n, "raft.db")
 		}
-		return m.flipInEntry(n, st.GetAppliedRevision())
+		return nem.flipInEntry(n, st.GetAppliedRevision())
 	})
 }
 
 // corruptPages flips bits anywhere in the log file of the running node n.
-func (m *nemesis) corruptPages(ctx context.Context, n *node) error {
-	return m.corruptRunning(ctx, n, func() (err error) {
+func (nem *nemesis) corruptPages(ctx context.Context, n *node) error {
+	return nem.corruptRunning(ctx, n, func() (err error) {
 		for range 20 {
-			err = errors.Join(err, m.flipInFiles(n, "raft.db"))
+			err = errors.Join(err, nem.flipInFiles(n, "raft.db"))
 		}
 		return err
 	})
@@ -47,27 +47,27 @@ func (m *nemesis) corruptPages(ctx context.Context, n *node) error {
 
 // corruptSnapshot flips a bit in one of n's snapshots while n is running. Another node may need that snapshot
 // to catch up.
-func (m *nemesis) corruptSnapshot(ctx context.Context, n *node) error {
-	return m.corruptRunning(ctx, n, func() error { return m.flipInFiles(n, "snapshots/*/*") })
+func (nem *nemesis) corruptSnapshot(ctx context.Context, n *node) error {
+	return nem.corruptRunning(ctx, n, func() error { return nem.flipInFiles(n, "snapshots/*/*") })
 }
 
 // corruptRunning tests that corruption on the running node n does not spread. It kills a second node,
 // corrupts n by calling the given function, and restarts the second node. That node must catch up without
 // help. Only n is allowed to exit. At the end, n is replaced.
-func (m *nemesis) corruptRunning(ctx context.Context, n *node, corrupt func() error) error {
-	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
+func (nem *nemesis) corruptRunning(ctx context.Context, n *node, corrupt func() error) error {
+	if retryUntil(ctx, func() error { return nem.cluster.checkHealthy(ctx) }) != nil {
 		return nil
 	}
 
-	late := m.cluster.nodes[m.otherIndexes(n)[m.rand.IntN(len(m.cluster.nodes)-1)]]
+	late := nem.cluster.nodes[nem.otherIndexes(n)[nem.rand.IntN(len(nem.cluster.nodes)-1)]]
 	if err := late.kill(); err != nil {
 		return err
 	}
-	m.hold(ctx)
+	nem.hold(ctx)
 
 	n.expectExit()
 	n.wasCorrupt.Store(true)
-	if err := errors.Join(corrupt(), m.cluster.start(late)); err != nil {
+	if err := errors.Join(corrupt(), nem.cluster.start(late)); err != nil {
 		return err
 	}
 
@@ -77,7 +77,7 @@ func (m *nemesis) corruptRunning(ctx context.Context, n *node, corrupt func() er
 		if late.unexpectedExit() != "" {
 			return nil
 		}
-		return m.cluster.checkReady(wait, late)
+		return nem.cluster.checkReady(wait, late)
 	})
 	if why := late.unexpectedExit(); why != "" {
 		return fmt.Errorf("the damage has spread: %s", why)
@@ -86,37 +86,37 @@ func (m *nemesis) corruptRunning(ctx context.Context, n *node, corrupt func() er
 		return fmt.Errorf("node %s does not catch up: %w", late.name(), err)
 	}
 
-	return m.replaceCorrupt(n)
+	return nem.replaceCorrupt(n)
 }
 
 // corruptStopped stops n and flips a bit in its log, in a snapshot or in its identity file.
-func (m *nemesis) corruptStopped(ctx context.Context, n *node) error {
+func (nem *nemesis) corruptStopped(ctx context.Context, n *node) error {
 	patterns := []string{"raft.db", "snapshots/*/*", "node.json"}
-	pattern := patterns[m.rand.IntN(len(patterns))]
-	return m.restartCorrupt(ctx, n, func() error { return m.flipInFiles(n, pattern) })
+	pattern := patterns[nem.rand.IntN(len(patterns))]
+	return nem.restartCorrupt(ctx, n, func() error { return nem.flipInFiles(n, pattern) })
 }
 
 // corruptAudit flips a bit in n's audit trail, kills n, and flips another bit. The node must still start, and
 // every audit record that it returns must match another node's copy. At the end, n is replaced.
-func (m *nemesis) corruptAudit(ctx context.Context, n *node) error {
+func (nem *nemesis) corruptAudit(ctx context.Context, n *node) error {
 	const files = "audit/changes/*.jsonl*"
-	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
+	if retryUntil(ctx, func() error { return nem.cluster.checkHealthy(ctx) }) != nil {
 		return nil
 	}
 	n.wasCorrupt.Store(true)
-	if err := errors.Join(m.flipInFiles(n, files), n.kill(), m.flipInFiles(n, files), m.cluster.start(n)); err != nil {
+	if err := errors.Join(nem.flipInFiles(n, files), n.kill(), nem.flipInFiles(n, files), nem.cluster.start(n)); err != nil {
 		return err
 	}
-	if retryUntil(ctx, func() error { return m.cluster.checkReady(ctx, n) }) != nil {
-		return m.replace(n)
+	if retryUntil(ctx, func() error { return nem.cluster.checkReady(ctx, n) }) != nil {
+		return nem.replace(n)
 	}
-	want := m.cluster.auditedWrites(ctx, m.cluster.nodes[m.otherIndexes(n)[0]])
-	for id, got := range m.cluster.auditedWrites(ctx, n) {
+	want := nem.cluster.auditedWrites(ctx, nem.cluster.nodes[nem.otherIndexes(n)[0]])
+	for id, got := range nem.cluster.auditedWrites(ctx, n) {
 		if want[id] != nil && !proto.Equal(got, want[id]) {
 			return fmt.Errorf("got the audit record %v, want %v", got, want[id])
 		}
 	}
-	return m.replace(n)
+	return nem.replace(n)
 }
 
 // auditedWrites reads n's audit trail for at most three seconds, and returns the records of writes, keyed by
@@ -142,24 +142,24 @@ func (c *cluster) auditedWrites(ctx context.Context, n *node) map[string]*pb.Aud
 
 // flipInFiles flips a random bit in a file of n's data directory that matches pattern. It does nothing if no
 // file matches.
-func (m *nemesis) flipInFiles(n *node, pattern string) error {
+func (nem *nemesis) flipInFiles(n *node, pattern string) error {
 	names, err := filepath.Glob(n.sandbox.path(filepath.Join(n.dataDir(), pattern)))
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	return m.flip(names[m.rand.IntN(len(names))], func(content []byte) []int {
+	return nem.flip(names[nem.rand.IntN(len(names))], func(content []byte) []int {
 		// raft.db is preallocated, so its used part ends before the trailing zeros.
 		used := len(bytes.TrimRight(content, "\x00"))
 		if used == 0 {
 			return nil
 		}
-		return []int{m.rand.IntN(used)}
+		return []int{nem.rand.IntN(used)}
 	})
 }
 
 // flipInEntry flips a bit in or near the log entry at index. The log file may hold several copies of the
 // entry, so it corrupts all of them.
-func (m *nemesis) flipInEntry(n *node, index uint64) error {
+func (nem *nemesis) flipInEntry(n *node, index uint64) error {
 	// Find the entry by the MessagePack encoding of its Index field. An encoded entry ends with its data,
 	// checksums, index, term and type.
 	field := []byte("\xa5Index")
@@ -174,8 +174,8 @@ func (m *nemesis) flipInEntry(n *node, index uint64) error {
 		field = binary.BigEndian.AppendUint32(append(field, 0xce), uint32(index))
 	}
 	const before, after = 80, 20
-	distance := m.rand.IntN(before+after) - before
-	return m.flip(n.sandbox.path(filepath.Join(n.dataDir(), "raft.db")), func(content []byte) (offsets []int) {
+	distance := nem.rand.IntN(before+after) - before
+	return nem.flip(n.sandbox.path(filepath.Join(n.dataDir(), "raft.db")), func(content []byte) (offsets []int) {
 		for start := 0; ; start += len(field) {
 			i := bytes.Index(content[start:], field)
 			if i < 0 {
@@ -189,7 +189,7 @@ func (m *nemesis) flipInEntry(n *node, index uint64) error {
 
 // flip flips bits in the named file, in place. The choose function receives the file's content and returns
 // the byte offsets to corrupt. flip does nothing if the node has just removed the file.
-func (m *nemesis) flip(name string, choose func(content []byte) []int) error {
+func (nem *nemesis) flip(name string, choose func(content []byte) []int) error {
 	content, readErr := os.ReadFile(name)
 	f, err := os.OpenFile(name, os.O_WRONLY, 0)
 	if errors.Is(err, os.ErrNotExist) {
@@ -198,7 +198,7 @@ func (m *nemesis) flip(name string, choose func(content []byte) []int) error {
 	if err != nil {
 		return err
 	}
-	bit := byte(1) << m.rand.IntN(8)
+	bit := byte(1) << nem.rand.IntN(8)
 	for _, offset := range choose(content) {
 		_, writeErr := f.WriteAt([]byte{content[offset] ^ bit}, int64(offset))
 		err = errors.Join(err, writeErr)

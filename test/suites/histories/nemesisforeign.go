@@ -17,8 +17,8 @@ import (
 // takeOverAddress simulates an unrelated cluster taking over n's address. It kills n, and for a while
 // forwards n's Raft address to that cluster's leader, which has the same node ID as n. Neither cluster may be
 // affected by the other.
-func (m *nemesis) takeOverAddress(ctx context.Context, n *node) (err error) {
-	c := m.cluster
+func (nem *nemesis) takeOverAddress(ctx context.Context, n *node) (err error) {
+	c := nem.cluster
 	foreign := &node{
 		sandbox: n.sandbox,
 		id:      n.name(),
@@ -52,7 +52,7 @@ func (m *nemesis) takeOverAddress(ctx context.Context, n *node) (err error) {
 	if err != nil {
 		return err
 	}
-	m.hold(ctx)
+	nem.hold(ctx)
 	proxy.Close()
 	if err := c.start(n); err != nil {
 		return err

@@ -40,14 +40,16 @@ definition doc {
 // outvote the corrupt one.
 func canOutvote(s setup) bool { return hasFaultHooks(s) && s.nodes >= 3 }
 
-func (m *nemesis) flipData(ctx context.Context, n *node) error  { return m.flipBit(ctx, n, "data") }
-func (m *nemesis) flipIndex(ctx context.Context, n *node) error { return m.flipBit(ctx, n, "index") }
+func (nem *nemesis) flipData(ctx context.Context, n *node) error { return nem.flipBit(ctx, n, "data") }
+func (nem *nemesis) flipIndex(ctx context.Context, n *node) error {
+	return nem.flipBit(ctx, n, "index")
+}
 
 // flipBit writes a tuple that bans a user, flips a bit in n's in-memory copy of it, and waits until all nodes
 // agree again. kind is "data" to corrupt the tuple itself, or "index" to corrupt an index.
-func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
-	c := m.cluster
-	doc := fmt.Sprint(m.rand.Uint64())
+func (nem *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
+	c := nem.cluster
+	doc := fmt.Sprint(nem.rand.Uint64())
 	err := retryUntil(ctx, func() error {
 		if err := errors.Join(c.checkHealthy(ctx), c.writeBan(ctx, n, doc)); err != nil {
 			return err
@@ -73,7 +75,7 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 		s.expectExit()
 		defer s.expectNoExit()
 	}
-	if err := m.enableFault(n, "flip", kind+" "+flippedTenant+" "+doc); err != nil {
+	if err := nem.enableFault(n, "flip", kind+" "+flippedTenant+" "+doc); err != nil {
 		return err
 	}
 
@@ -82,7 +84,7 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(healTimeout, cancel) })
 	defer stop()
 	wait.Sleep(healing, flipDelay)
-	if err := m.disableFault(n, "flip"); err != nil {
+	if err := nem.disableFault(n, "flip"); err != nil {
 		return err
 	}
 
@@ -96,7 +98,7 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 
 		i := slices.IndexFunc(suspects, (*node).hasExited)
 		if i >= 0 {
-			if err := m.restartOrReplace(suspects[i], kind); err != nil {
+			if err := nem.restartOrReplace(suspects[i], kind); err != nil {
 				return fmt.Errorf("flipped bit: %w", err)
 			}
 		} else if err == nil {
@@ -109,14 +111,14 @@ func (m *nemesis) flipBit(ctx context.Context, n *node, kind string) error {
 
 // restartOrReplace brings back a node that has exited because of a flipped bit. If kind is "data", the node
 // must be replaced. If only an index was corrupt, a restart must be enough.
-func (m *nemesis) restartOrReplace(n *node, kind string) error {
+func (nem *nemesis) restartOrReplace(n *node, kind string) error {
 	if kind == "data" {
-		return m.replaceIfStopped(n)
+		return nem.replaceIfStopped(n)
 	}
 	if n.needsReplacement() {
 		return fmt.Errorf("node %s asks to be replaced because of an index:\n%s", n.name(), n.tail(30))
 	}
-	return m.restartIfExited(n)
+	return nem.restartIfExited(n)
 }
 
 // writeBan bans a user from doc in flippedTenant, and creates that tenant if necessary.
@@ -203,10 +205,10 @@ func isCorrupt(s *pb.NodeStatus) bool {
 
 // requestHashes makes the nodes compare their states while other faults are active. It returns an error if
 // the states differ when no bit has been flipped.
-func (m *nemesis) requestHashes(ctx context.Context, n *node) error {
-	flips := m.cluster.flips.Load()
-	nodes, err := m.cluster.hashes(ctx, n)
-	if err != nil || flips%2 == 1 || flips != m.cluster.flips.Load() {
+func (nem *nemesis) requestHashes(ctx context.Context, n *node) error {
+	flips := nem.cluster.flips.Load()
+	nodes, err := nem.cluster.hashes(ctx, n)
+	if err != nil || flips%2 == 1 || flips != nem.cluster.flips.Load() {
 		// The request may fail because of other faults.
 		return nil
 	}

@@ -15,10 +15,10 @@ import (
 
 // rollBack copies n's data directory, lets n run for a while, and then restarts it from the outdated copy. If
 // the leader detects the rollback, n must ask to be replaced. Otherwise n must catch up.
-func (m *nemesis) rollBack(ctx context.Context, n *node) (err error) {
+func (nem *nemesis) rollBack(ctx context.Context, n *node) (err error) {
 	// Wait until all nodes are healthy. A node that was just replaced may not have a data directory yet, or
 	// may not have joined the cluster.
-	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
+	if retryUntil(ctx, func() error { return nem.cluster.checkHealthy(ctx) }) != nil {
 		return nil
 	}
 
@@ -30,39 +30,39 @@ func (m *nemesis) rollBack(ctx context.Context, n *node) (err error) {
 	if err := n.sandbox.run("cp -a " + n.dataDir() + " " + older); err != nil {
 		return err
 	}
-	if err := m.cluster.start(n); err != nil {
+	if err := nem.cluster.start(n); err != nil {
 		return err
 	}
 
-	m.hold(ctx)
-	wait.Sleep(ctx, m.randomDuration(500, 1500))
+	nem.hold(ctx)
+	wait.Sleep(ctx, nem.randomDuration(500, 1500))
 	if err := n.kill(); err != nil {
 		return err
 	}
 
 	// Roll back only if the other nodes have every entry that n may have acknowledged. Otherwise committed
 	// data could be lost, because a newly elected leader cannot detect the rollback.
-	if m.awaitOthersComplete(ctx, n) != nil {
-		return m.cluster.start(n)
+	if nem.awaitOthersComplete(ctx, n) != nil {
+		return nem.cluster.start(n)
 	}
 	// Sync the restored directory, because a later fault may be a power loss.
-	err = errors.Join(n.wipe(), n.sandbox.run("cp -a "+older+" "+n.dataDir()), n.sandbox.run("find "+n.disk()+" -exec sync {} +"), m.cluster.start(n))
+	err = errors.Join(n.wipe(), n.sandbox.run("cp -a "+older+" "+n.dataDir()), n.sandbox.run("find "+n.disk()+" -exec sync {} +"), nem.cluster.start(n))
 	if err != nil {
 		return err
 	}
 
 	n.expectExit()
-	if err := m.awaitReadyOrExit(n); err != nil {
+	if err := nem.awaitReadyOrExit(n); err != nil {
 		return err
 	}
 	wait.Sleep(context.Background(), exitDelay)
-	return m.replaceIfStopped(n)
+	return nem.replaceIfStopped(n)
 }
 
 // awaitOthersComplete waits until the cluster no longer depends on the log of the stopped node n. That is the
 // case when all other nodes are in the same term and have committed every entry that n may have acknowledged.
 // It returns an error if that takes too long.
-func (m *nemesis) awaitOthersComplete(ctx context.Context, n *node) error {
+func (nem *nemesis) awaitOthersComplete(ctx context.Context, n *node) error {
 	ctx, cancel := context.WithTimeout(ctx, replacementTimeout)
 	defer cancel()
 	var goal uint64
@@ -71,8 +71,8 @@ func (m *nemesis) awaitOthersComplete(ctx context.Context, n *node) error {
 		var longest uint64
 		var committed []uint64
 		terms := map[uint64]bool{}
-		for _, i := range m.otherIndexes(n) {
-			st, err := m.cluster.status(ctx, m.cluster.nodes[i])
+		for _, i := range nem.otherIndexes(n) {
+			st, err := nem.cluster.status(ctx, nem.cluster.nodes[i])
 			if err != nil {
 				return err
 			}

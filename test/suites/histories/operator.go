@@ -23,32 +23,32 @@ func (n *node) needsReplacement() bool {
 
 // replace replaces n as the runbook describes. It removes n from the cluster, which requires a majority of
 // the voters. It then restarts n with the same ID and flags, but without its data.
-func (m *nemesis) replace(n *node) error {
+func (nem *nemesis) replace(n *node) error {
 	if err := n.kill(); err != nil {
 		return err
 	}
-	m.cluster.hasRemoved.Store(true)
+	nem.cluster.hasRemoved.Store(true)
 	ctx, cancel := context.WithTimeout(context.Background(), nodeTimeout)
 	defer cancel()
-	if err := retryUntil(ctx, func() error { return m.removeMember(ctx, n) }); err != nil {
+	if err := retryUntil(ctx, func() error { return nem.removeMember(ctx, n) }); err != nil {
 		return fmt.Errorf("remove %s: %w", n.name(), err)
 	}
 	// The directory is synced, because a later power loss would otherwise bring the old files back.
-	if err := errors.Join(n.wipe(), n.sandbox.run("sync "+n.disk()), m.cluster.start(n)); err != nil {
+	if err := errors.Join(n.wipe(), n.sandbox.run("sync "+n.disk()), nem.cluster.start(n)); err != nil {
 		return err
 	}
-	if !m.quiet {
-		m.logf("%s is replaced", n.name())
+	if !nem.quiet {
+		nem.logf("%s is replaced", n.name())
 	}
 	return nil
 }
 
 // removeMember asks a random other node to remove n from the cluster.
-func (m *nemesis) removeMember(ctx context.Context, n *node) error {
-	other := m.otherIndexes(n)[m.rand.IntN(len(m.cluster.nodes)-1)]
+func (nem *nemesis) removeMember(ctx context.Context, n *node) error {
+	other := nem.otherIndexes(n)[nem.rand.IntN(len(nem.cluster.nodes)-1)]
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	_, err := pb.NewClusterServiceClient(m.cluster.conns[other]).RemoveNode(ctx, &pb.RemoveNodeRequest{NodeId: n.name()})
+	_, err := pb.NewClusterServiceClient(nem.cluster.conns[other]).RemoveNode(ctx, &pb.RemoveNodeRequest{NodeId: n.name()})
 	if reasonOf(err) == apierr.NodeNotFound {
 		return nil // an earlier attempt has succeeded
 	}
@@ -57,20 +57,20 @@ func (m *nemesis) removeMember(ctx context.Context, n *node) error {
 
 // awaitReadyOrExit waits until n is ready or its process has ended. It does not give up when the run ends,
 // because the caller must learn whether n needs to be replaced.
-func (m *nemesis) awaitReadyOrExit(n *node) error {
+func (nem *nemesis) awaitReadyOrExit(n *node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), nodeTimeout)
 	defer cancel()
 	return retryUntil(ctx, func() error {
 		if n.hasExited() {
 			return nil
 		}
-		return m.cluster.checkReady(ctx, n)
+		return nem.cluster.checkReady(ctx, n)
 	})
 }
 
 // replaceIfStopped replaces n if it has exited. It returns an error if n exited without asking to be
 // replaced. If n is still running, any later exit counts as a violation.
-func (m *nemesis) replaceIfStopped(n *node) error {
+func (nem *nemesis) replaceIfStopped(n *node) error {
 	switch {
 	case !n.hasExited():
 		n.expectNoExit()
@@ -78,26 +78,26 @@ func (m *nemesis) replaceIfStopped(n *node) error {
 	case !n.needsReplacement():
 		return fmt.Errorf("node %s has ended without the steps of a replacement:\n%s", n.name(), n.tail(30))
 	}
-	return m.replace(n)
+	return nem.replace(n)
 }
 
 // replaceCorrupt replaces n after a fault has corrupted one of its files, even if n has not noticed.
 // Otherwise n might fail later, at the same time as a second corrupt node.
-func (m *nemesis) replaceCorrupt(n *node) error {
+func (nem *nemesis) replaceCorrupt(n *node) error {
 	if n.hasExited() && !n.needsReplacement() {
 		// Restart the crashed node, as a service manager would. If it exits again, it must ask to be
 		// replaced.
 		n.end(0)
-		if err := m.cluster.start(n); err != nil {
+		if err := nem.cluster.start(n); err != nil {
 			return err
 		}
 		n.expectExit()
-		if err := m.awaitReadyOrExit(n); err != nil {
+		if err := nem.awaitReadyOrExit(n); err != nil {
 			return err
 		}
 	}
 	if n.hasExited() {
-		return m.replaceIfStopped(n)
+		return nem.replaceIfStopped(n)
 	}
-	return m.replace(n)
+	return nem.replace(n)
 }

@@ -64,20 +64,20 @@ func writeAs(ctx context.Context, tuples pb.TupleServiceClient, op pb.Update_Ope
 
 // onAnyNode calls the given function with random nodes until it succeeds. It returns false if no attempt
 // succeeds within clockReactionTime.
-func (m *nemesis) onAnyNode(ctx context.Context, call func(context.Context, *grpc.ClientConn) error) bool {
+func (nem *nemesis) onAnyNode(ctx context.Context, call func(context.Context, *grpc.ClientConn) error) bool {
 	ctx, cancel := context.WithTimeout(ctx, clockReactionTime)
 	defer cancel()
 	err := retryUntil(ctx, func() error {
 		ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		defer cancel()
-		return call(ctx, m.cluster.conns[m.rand.IntN(len(m.cluster.nodes))])
+		return call(ctx, nem.cluster.conns[nem.rand.IntN(len(nem.cluster.nodes))])
 	})
 	return err == nil
 }
 
 // grantBriefly writes one expiring grant for each entry in revocations, and returns the grants. It returns
 // nil if other faults prevent the write.
-func (m *nemesis) grantBriefly(ctx context.Context) []tuple.Tuple {
+func (nem *nemesis) grantBriefly(ctx context.Context) []tuple.Tuple {
 	// The request ID keeps a delayed attempt from writing the grants again.
 	request := &pb.WriteRequest{Tenant: revocationTenant, RequestId: uuid.Must(uuid.NewV7()).String()}
 	var grants []tuple.Tuple
@@ -92,7 +92,7 @@ func (m *nemesis) grantBriefly(ctx context.Context) []tuple.Tuple {
 		request.Updates = append(request.Updates, touch(grant))
 	}
 
-	isWritten := m.onAnyNode(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
+	isWritten := nem.onAnyNode(ctx, func(ctx context.Context, conn *grpc.ClientConn) error {
 		_, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: revocationTenant})
 		if err != nil && reasonOf(err) != apierr.TenantAlreadyExists {
 			return err
@@ -112,12 +112,12 @@ func (m *nemesis) grantBriefly(ctx context.Context) []tuple.Tuple {
 
 // revoke revokes the grants that grantBriefly returned, each in a different way. It returns the grants whose
 // revocation was acknowledged.
-func (m *nemesis) revoke(ctx context.Context, grants []tuple.Tuple) (revoked []tuple.Tuple) {
+func (nem *nemesis) revoke(ctx context.Context, grants []tuple.Tuple) (revoked []tuple.Tuple) {
 	for i, grant := range grants {
 		call := func(ctx context.Context, conn *grpc.ClientConn) error {
 			return revocations[i](ctx, pb.NewTupleServiceClient(conn), grant)
 		}
-		if m.onAnyNode(ctx, call) {
+		if nem.onAnyNode(ctx, call) {
 			revoked = append(revoked, grant)
 		}
 	}
@@ -125,10 +125,10 @@ func (m *nemesis) revoke(ctx context.Context, grants []tuple.Tuple) (revoked []t
 }
 
 // requireRevoked returns an error if any of the revoked grants still gives access.
-func (m *nemesis) requireRevoked(ctx context.Context, grants []tuple.Tuple) error {
+func (nem *nemesis) requireRevoked(ctx context.Context, grants []tuple.Tuple) error {
 	for _, grant := range grants {
 		var reply *pb.CheckResponse
-		m.onAnyNode(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
+		nem.onAnyNode(ctx, func(ctx context.Context, conn *grpc.ClientConn) (err error) {
 			reply, err = pb.NewPermissionServiceClient(conn).Check(ctx, &pb.CheckRequest{
 				Tenant:      revocationTenant,
 				Object:      tuplepb.Object(grant.Object),

@@ -255,8 +255,8 @@ func (r *run) injectFaults(ctx context.Context) error {
 	var wg sync.WaitGroup
 	for i, net := range []bool{false, true} {
 		// The offset ensures that no nemesis uses the same random stream as a client.
-		m := &nemesis{cluster: r.cluster, rand: rand.New(rand.NewPCG(r.seed, 1<<32+uint64(i))), logf: r.logf, quiet: r.quiet, rapid: r.rapid}
-		wg.Go(func() { errs[i] = m.injectFaults(ctx, faultsOfKind(net)) })
+		nem := &nemesis{cluster: r.cluster, rand: rand.New(rand.NewPCG(r.seed, 1<<32+uint64(i))), logf: r.logf, quiet: r.quiet, rapid: r.rapid}
+		wg.Go(func() { errs[i] = nem.injectFaults(ctx, faultsOfKind(net)) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
@@ -369,11 +369,11 @@ func (r *run) resolve(ctx context.Context, c *client) error {
 
 // readHistory returns n's revisions from the schema write up to the given token.
 func (r *run) readHistory(ctx context.Context, n *node, end token) ([]revision, error) {
-	f := &watchedChanges{name: "account of " + n.name(), first: r.base.rev}
+	w := &watchedChanges{name: "account of " + n.name(), first: r.base.rev}
 	c := r.newClient()
 	from := r.base
-	err := retryUntil(ctx, func() error { return c.stream(ctx, n, &from, f, end.rev) })
-	return f.revisions, err
+	err := retryUntil(ctx, func() error { return c.stream(ctx, n, &from, w, end.rev) })
+	return w.revisions, err
 }
 
 // compareExport exports n's tuples at the given token, and compares them with the state obtained by replaying

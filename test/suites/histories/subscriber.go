@@ -18,14 +18,14 @@ import (
 // home node, and the library may move it to other nodes. Every 10 to 30 seconds, subscribe moves it back to
 // the home node.
 func (c *client) subscribe(ctx context.Context, home *node) {
-	f := &watchedChanges{name: "subscriber at " + home.grpc, first: c.last.rev}
+	w := &watchedChanges{name: "subscriber at " + home.grpc, first: c.last.rev}
 	defer func() {
-		f.ended = c.history.now()
-		c.history.addWatched(f)
+		w.ended = c.history.now()
+		c.history.addWatched(w)
 	}()
 	for from := c.last.text; ctx.Err() == nil; {
 		watchCtx, cancel := context.WithTimeout(ctx, time.Duration(10+c.rand.IntN(20))*time.Second)
-		err := c.watchFrom(watchCtx, home, &from, f)
+		err := c.watchFrom(watchCtx, home, &from, w)
 		endedByItself := watchCtx.Err() == nil
 		cancel()
 		if !endedByItself {
@@ -60,9 +60,9 @@ func (c *client) connect(home *node, options ...grpc.DialOption) (*pemba.Client,
 	return pemba.Dial(config)
 }
 
-// watchFrom runs one watch until it fails or ctx ends, and appends the revisions to f. The watch starts at
+// watchFrom runs one watch until it fails or ctx ends, and appends the revisions to w. The watch starts at
 // the token *from, which is updated as revisions arrive.
-func (c *client) watchFrom(ctx context.Context, home *node, from *string, f *watchedChanges) error {
+func (c *client) watchFrom(ctx context.Context, home *node, from *string, w *watchedChanges) error {
 	conn, err := c.connect(home)
 	if err != nil {
 		return err
@@ -89,8 +89,8 @@ func (c *client) watchFrom(ctx context.Context, home *node, from *string, f *wat
 				changes[ch.Tuple.Key()] = contentOf(ch.Tuple)
 			}
 		}
-		f.revisions = append(f.revisions, revision{rev: rev, changes: changes})
-		f.seen = append(f.seen, c.history.now())
+		w.revisions = append(w.revisions, revision{rev: rev, changes: changes})
+		w.seen = append(w.seen, c.history.now())
 	}
 	return nil
 }

@@ -58,78 +58,78 @@ type clientTenant struct {
 // to all nodes, so that lagging nodes are asked about tenants and data that they do not have yet.
 func (c *client) churnTenants(ctx context.Context) {
 	for n := 0; c.think(ctx); n++ {
-		e := &clientTenant{name: fmt.Sprintf("t%d-%d", c.number, n)}
-		c.runLifecycle(ctx, e)
-		if e.exists != done || c.rand.IntN(2) == 0 {
+		tenant := &clientTenant{name: fmt.Sprintf("t%d-%d", c.number, n)}
+		c.runLifecycle(ctx, tenant)
+		if tenant.exists != done || c.rand.IntN(2) == 0 {
 			continue
 		}
-		c.deleteTenant(ctx, e)
-		if e.exists == rejected && c.rand.IntN(2) == 0 {
-			recreated := &clientTenant{name: e.name}
+		c.deleteTenant(ctx, tenant)
+		if tenant.exists == rejected && c.rand.IntN(2) == 0 {
+			recreated := &clientTenant{name: tenant.name}
 			c.runLifecycle(ctx, recreated)
-			c.queryWithOldToken(ctx, e, recreated)
+			c.queryWithOldToken(ctx, tenant, recreated)
 		}
 	}
 }
 
-// runLifecycle creates the tenant e, writes its schema, and then grants and revokes access a few times. After
+// runLifecycle creates the tenant, writes its schema, and then grants and revokes access a few times. After
 // each change, it verifies the decision on all nodes.
-func (c *client) runLifecycle(ctx context.Context, e *clientTenant) {
-	c.history.addTenant(e)
-	e.exists = c.retryChange(ctx, "create tenant", func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error {
-		reply, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: e.name})
+func (c *client) runLifecycle(ctx context.Context, tenant *clientTenant) {
+	c.history.addTenant(tenant)
+	tenant.exists = c.retryChange(ctx, "create tenant", func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error {
+		reply, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: tenant.name})
 		if maybeApplied && status.Code(err) == codes.AlreadyExists {
 			return nil // an earlier attempt has succeeded
 		}
-		c.saveToken(e, reply.GetConsistencyToken(), err)
+		c.saveToken(tenant, reply.GetConsistencyToken(), err)
 		return err
 	})
-	if e.exists != done {
+	if tenant.exists != done {
 		return
 	}
-	e.created = e.token.rev
+	tenant.created = tenant.token.rev
 
 	wrote := c.retryChange(ctx, "write schema in tenant", func(ctx context.Context, conn *grpc.ClientConn, _ bool) error {
-		reply, err := pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: e.name, Schema: clientTenantSchema})
-		c.saveToken(e, reply.GetConsistencyToken(), err)
+		reply, err := pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: tenant.name, Schema: clientTenantSchema})
+		c.saveToken(tenant, reply.GetConsistencyToken(), err)
 		return err
 	})
-	e.unsure = wrote != done
+	tenant.unsure = wrote != done
 
-	for changes := c.rand.IntN(4); !e.unsure; changes-- {
-		c.queryTenantOnAllNodes(ctx, e)
+	for changes := c.rand.IntN(4); !tenant.unsure; changes-- {
+		c.queryTenantOnAllNodes(ctx, tenant)
 		if changes == 0 {
 			return
 		}
 
 		u := touch(access)
-		if e.hasAccess {
+		if tenant.hasAccess {
 			u = remove(access)
 		}
-		request := &pb.WriteRequest{Tenant: e.name, Updates: []*pb.Update{u}, RequestId: c.newRequestID()}
+		request := &pb.WriteRequest{Tenant: tenant.name, Updates: []*pb.Update{u}, RequestId: c.newRequestID()}
 		wrote := c.retryChange(ctx, "write in tenant", func(ctx context.Context, conn *grpc.ClientConn, _ bool) error {
 			reply, err := pb.NewTupleServiceClient(conn).Write(ctx, request)
-			c.saveToken(e, reply.GetConsistencyToken(), err)
+			c.saveToken(tenant, reply.GetConsistencyToken(), err)
 			return err
 		})
-		e.hasAccess = !e.hasAccess
-		e.unsure = wrote != done
+		tenant.hasAccess = !tenant.hasAccess
+		tenant.unsure = wrote != done
 	}
 }
 
-// deleteTenant deletes the tenant e. If that succeeds, it checks on a random node that e is gone.
-func (c *client) deleteTenant(ctx context.Context, e *clientTenant) {
+// deleteTenant deletes the tenant. If that succeeds, it checks on a random node that the tenant is gone.
+func (c *client) deleteTenant(ctx context.Context, tenant *clientTenant) {
 	deletion := c.retryChange(ctx, "delete tenant", func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error {
-		_, err := pb.NewTenantServiceClient(conn).DeleteTenant(ctx, &pb.DeleteTenantRequest{Name: e.name})
+		_, err := pb.NewTenantServiceClient(conn).DeleteTenant(ctx, &pb.DeleteTenantRequest{Name: tenant.name})
 		if maybeApplied && reasonOf(err) == apierr.TenantNotFound {
 			return nil
 		}
 		return err
 	})
 	// The tenant still exists if and only if the deletion was rejected.
-	e.exists = [...]outcome{unknown: unknown, done: rejected, rejected: done}[deletion]
-	if e.exists == rejected {
-		_ = c.checkTenant(ctx, c.anyNode(), e)
+	tenant.exists = [...]outcome{unknown: unknown, done: rejected, rejected: done}[deletion]
+	if tenant.exists == rejected {
+		_ = c.checkTenant(ctx, c.anyNode(), tenant)
 	}
 }
 
@@ -156,31 +156,32 @@ func (c *client) retryChange(ctx context.Context, action string, f func(ctx cont
 	}
 }
 
-// saveToken records the token that a change to the tenant e returned. It does nothing if the change failed
+// saveToken records the token that a change to the tenant returned. It does nothing if the change failed
 // (err is not nil). It records a violation if the token is older than the previous one.
-func (c *client) saveToken(e *clientTenant, text string, err error) {
+func (c *client) saveToken(tenant *clientTenant, text string, err error) {
 	if err != nil {
 		return
 	}
 	rev, err := revisionOf(text)
-	if err != nil || rev < e.token.rev {
-		c.history.violation("tenant %s: revision %d follows %d: %v", e.name, rev, e.token.rev, err)
+	if err != nil || rev < tenant.token.rev {
+		c.history.violation("tenant %s: revision %d follows %d: %v", tenant.name, rev, tenant.token.rev, err)
 		return
 	}
-	e.token = token{text, rev}
+	tenant.token = token{text, rev}
 }
 
-// queryTenantOnAllNodes asks all nodes concurrently whether access is granted in e, passing e's newest token.
+// queryTenantOnAllNodes asks all nodes concurrently whether access is granted in the tenant, passing its newest token.
 // It records a violation for each wrong or stale result.
-func (c *client) queryTenantOnAllNodes(ctx context.Context, e *clientTenant) {
+func (c *client) queryTenantOnAllNodes(ctx context.Context, tenant *clientTenant) {
 	var wg sync.WaitGroup
 	for _, n := range c.cluster.nodes {
 		wg.Go(func() {
-			allowed, at, err := c.queryTenant(ctx, n, e, atLeast)
+			allowed, at, err := c.queryTenant(ctx, n, tenant, atLeast)
 			if err != nil {
-				c.expect(fmt.Sprintf("check in tenant %s at least at %d", e.name, e.token.rev), n, err)
-			} else if allowed != e.hasAccess || at.rev < e.token.rev {
-				c.history.violation("tenant %s: node %s says %v at revision %d, want %v at least at %d", e.name, n.name(), allowed, at.rev, e.hasAccess, e.token.rev)
+				c.expect(fmt.Sprintf("check in tenant %s at least at %d",
+					tenant.name, tenant.token.rev), n, err)
+			} else if allowed != tenant.hasAccess || at.rev < tenant.token.rev {
+				c.history.violation("tenant %s: node %s says %v at revision %d, want %v at least at %d", tenant.name, n.name(), allowed, at.rev, tenant.hasAccess, tenant.token.rev)
 			}
 		})
 	}
@@ -203,17 +204,17 @@ func (c *client) queryWithOldToken(ctx context.Context, old, tenant *clientTenan
 	}
 }
 
-// queryTenant asks n whether access is granted in the tenant e. It returns the decision and the consistency
+// queryTenant asks n whether access is granted in the tenant. It returns the decision and the consistency
 // token of the response.
-func (c *client) queryTenant(ctx context.Context, n *node, e *clientTenant, l level) (allowed bool, at token, err error) {
+func (c *client) queryTenant(ctx context.Context, n *node, tenant *clientTenant, l level) (allowed bool, at token, err error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
-		Tenant:      e.name,
+		Tenant:      tenant.name,
 		Object:      tuplepb.Object(access.Object),
 		Permission:  access.Relation,
 		Subject:     tuplepb.Subject(access.Subject),
-		Consistency: consistency(l, e.token.text),
+		Consistency: consistency(l, tenant.token.text),
 	})
 	if err != nil {
 		return false, token{}, err
@@ -222,24 +223,24 @@ func (c *client) queryTenant(ctx context.Context, n *node, e *clientTenant, l le
 	return reply.GetDecision() == pb.Decision_DECISION_ALLOWED, token{reply.GetConsistencyToken(), rev}, err
 }
 
-// checkTenant queries the tenant e on n at consistency "latest", and records a violation if the result is
+// checkTenant queries the tenant on n at consistency "latest", and records a violation if the result is
 // wrong. It returns an error if n is temporarily unavailable, so that the caller can retry.
-func (c *client) checkTenant(ctx context.Context, n *node, e *clientTenant) error {
-	if e.exists == unknown || e.unsure {
+func (c *client) checkTenant(ctx context.Context, n *node, tenant *clientTenant) error {
+	if tenant.exists == unknown || tenant.unsure {
 		return nil
 	}
-	allowed, at, err := c.queryTenant(ctx, n, e, latest)
+	allowed, at, err := c.queryTenant(ctx, n, tenant, latest)
 	switch {
-	case e.exists == rejected && err == nil:
-		c.history.violation("tenant %s: node %s answers at revision %d, but there is no such tenant", e.name, n.name(), at.rev)
-	case e.exists == rejected && reasonOf(err) == apierr.TenantNotFound:
+	case tenant.exists == rejected && err == nil:
+		c.history.violation("tenant %s: node %s answers at revision %d, but there is no such tenant", tenant.name, n.name(), at.rev)
+	case tenant.exists == rejected && reasonOf(err) == apierr.TenantNotFound:
 		return nil
-	case err == nil && allowed != e.hasAccess:
-		c.history.violation("tenant %s: node %s says %v at revision %d, want %v", e.name, n.name(), allowed, at.rev, e.hasAccess)
+	case err == nil && allowed != tenant.hasAccess:
+		c.history.violation("tenant %s: node %s says %v at revision %d, want %v", tenant.name, n.name(), allowed, at.rev, tenant.hasAccess)
 	}
 	// Retrying would not resolve an unexpected error, so record it as a violation.
 	if unexpectedError(err) != "" {
-		c.expect(fmt.Sprintf("check in tenant %s, made at %d, at latest", e.name, e.created), n, err)
+		c.expect(fmt.Sprintf("check in tenant %s, made at %d, at latest", tenant.name, tenant.created), n, err)
 		return nil
 	}
 	return err

@@ -121,29 +121,29 @@ func (c *client) checkConstantly(ctx context.Context, n *node) {
 func (c *client) check(ctx context.Context, n *node, q graph.Query, l level, t token) (pb.Decision, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	a := &checkResult{level: l, tokenRev: t.rev, query: q}
-	a.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
+	result := &checkResult{level: l, tokenRev: t.rev, query: q}
+	result.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
 	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
 		Object:      tuplepb.Object(q.Object),
 		Permission:  q.Permission,
 		Subject:     tuplepb.Subject(q.Subjects[0]),
 		Consistency: consistency(l, t.text),
 	})
-	a.ret = c.history.now()
+	result.ret = c.history.now()
 	if err != nil {
 		c.expect("check at "+l.String(), n, err)
 		return pb.Decision_DECISION_UNSPECIFIED, err
 	}
 	if n.isEdge {
-		a.stale = edgeStaleness
+		result.stale = edgeStaleness
 	}
-	a.decision = reply.GetDecision()
-	a.query.Now = reply.GetDecisionTime().AsTime().UnixNano()
+	result.decision = reply.GetDecision()
+	result.query.Now = reply.GetDecisionTime().AsTime().UnixNano()
 	if rev, ok := c.noteToken(reply.GetConsistencyToken()); ok {
-		a.rev = rev
-		c.history.addCheck(a)
+		result.rev = rev
+		c.history.addCheck(result)
 	}
-	return a.decision, nil
+	return result.decision, nil
 }
 
 // batchCheck sends a batch of random checks to n and records the results, which share one revision.
@@ -154,13 +154,13 @@ func (c *client) batchCheck(ctx context.Context, n *node, l level, t token) {
 	request := &pb.BatchCheckRequest{Consistency: consistency(l, t.text)}
 	checks := make([]*checkResult, 2+c.rand.IntN(6))
 	for i := range checks {
-		a := &checkResult{level: l, tokenRev: t.rev, query: randomQuery(c.rand)}
-		a.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
-		checks[i] = a
+		result := &checkResult{level: l, tokenRev: t.rev, query: randomQuery(c.rand)}
+		result.operation = operation{client: c.number, node: n.name(), call: c.history.now()}
+		checks[i] = result
 		request.Items = append(request.Items, &pb.BatchCheckItem{
-			Object:     tuplepb.Object(a.query.Object),
-			Permission: a.query.Permission,
-			Subject:    tuplepb.Subject(a.query.Subjects[0]),
+			Object:     tuplepb.Object(result.query.Object),
+			Permission: result.query.Permission,
+			Subject:    tuplepb.Subject(result.query.Subjects[0]),
 		})
 	}
 
@@ -244,8 +244,8 @@ func (c *client) checkOnAllNodes(ctx context.Context, q graph.Query, t token, re
 // resumes on a random node. If the end revision is 0, it runs until ctx is done, and switches nodes every few
 // seconds.
 func (c *client) watch(ctx context.Context, name string, t token, end uint64, nodes []*node) error {
-	f := &watchedChanges{name: name, first: t.rev}
-	defer c.history.addWatched(f)
+	w := &watchedChanges{name: name, first: t.rev}
+	defer c.history.addWatched(w)
 	var err error
 	for {
 		n := nodes[c.rand.IntN(len(nodes))]
@@ -253,7 +253,7 @@ func (c *client) watch(ctx context.Context, name string, t token, end uint64, no
 		if end == 0 {
 			watchCtx, cancel = context.WithTimeout(ctx, time.Duration(500+c.rand.IntN(3000))*time.Millisecond)
 		}
-		err = c.stream(watchCtx, n, &t, f, end)
+		err = c.stream(watchCtx, n, &t, w, end)
 		cancel()
 		if err == nil {
 			return nil
@@ -262,13 +262,13 @@ func (c *client) watch(ctx context.Context, name string, t token, end uint64, no
 		if !wait.Sleep(ctx, time.Duration(c.rand.IntN(100))*time.Millisecond) {
 			return err
 		}
-		f.reconnections++
+		w.reconnections++
 	}
 }
 
-// stream runs one watch on n, and appends the revisions to f. It starts at *t and updates *t as revisions
+// stream runs one watch on n, and appends the revisions to w. It starts at *t and updates *t as revisions
 // arrive. It returns on error or at the given end revision. An end revision of 0 means no limit.
-func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChanges, end uint64) error {
+func (c *client) stream(ctx context.Context, n *node, t *token, w *watchedChanges, end uint64) error {
 	stream, err := pb.NewTupleServiceClient(c.cluster.conns[n.index]).Watch(ctx, &pb.WatchRequest{StartToken: t.text})
 	if err != nil {
 		return err
@@ -288,7 +288,7 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 				newContent = contentOf(tuplepb.From(ch.GetTuple()))
 			}
 			if _, twice := changes[key]; twice {
-				c.history.violation("watcher %s: %s changes twice in one revision after %d", f.name, key, t.rev)
+				c.history.violation("watcher %s: %s changes twice in one revision after %d", w.name, key, t.rev)
 			}
 			changes[key] = newContent
 		}
@@ -299,12 +299,12 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 		}
 		rev, err := revisionOf(reply.GetConsistencyToken())
 		if err != nil || rev < t.rev || (len(changes) > 0 && rev == t.rev) {
-			c.history.violation("watcher %s: on %s revision %d follows %d: %v", f.name, n.name(), rev, t.rev, err)
+			c.history.violation("watcher %s: on %s revision %d follows %d: %v", w.name, n.name(), rev, t.rev, err)
 			return errors.New("out of order")
 		}
 
 		if len(changes) > 0 {
-			f.revisions = append(f.revisions, revision{rev, changes})
+			w.revisions = append(w.revisions, revision{rev, changes})
 			changes = map[tuple.Key]content{}
 		}
 		*t = token{reply.GetConsistencyToken(), rev}

@@ -103,15 +103,15 @@ func parseQuery(line string) (graph.Query, error) {
 }
 
 // describe formats the result of a check as a line of scenario output.
-func describe(a graph.Result, err error) string {
+func describe(result graph.Result, err error) string {
 	if err != nil {
 		return "error: " + strings.ReplaceAll(err.Error(), "\n", "; ")
 	}
-	text := a.Decision.String()
-	if a.Decision == graph.Conditional {
-		text += " on " + strings.Join(a.Missing, ", ")
+	text := result.Decision.String()
+	if result.Decision == graph.Conditional {
+		text += " on " + strings.Join(result.Missing, ", ")
 	}
-	return fmt.Sprintf("%s steps=%d reads=%d", text, a.Steps, a.Reads)
+	return fmt.Sprintf("%s steps=%d reads=%d", text, result.Steps, result.Reads)
 }
 
 var (

@@ -88,21 +88,21 @@ func readCA(certFile, keyFile string) (*ca, error) {
 
 // expiry returns when a certificate issued now for the given number of days would expire. The result is never
 // later than the CA's own expiry.
-func (a *ca) expiry(days int) time.Time {
+func (c *ca) expiry(days int) time.Time {
 	expiry := time.Now().AddDate(0, 0, days)
-	if expiry.After(a.cert.NotAfter) {
-		return a.cert.NotAfter
+	if expiry.After(c.cert.NotAfter) {
+		return c.cert.NotAfter
 	}
 	return expiry
 }
 
 // issue returns a certificate for a node in PEM format. The node can use it as a server and as a
 // client. Each host is a DNS name or an IP address.
-func (a *ca) issue(nodeID string, key crypto.PublicKey, hosts []string, days int) ([]byte, error) {
+func (c *ca) issue(nodeID string, key crypto.PublicKey, hosts []string, days int) ([]byte, error) {
 	template := &x509.Certificate{
 		Subject:               pkix.Name{CommonName: nodeCommonName, OrganizationalUnit: []string{nodeID}},
 		NotBefore:             time.Now().Add(-clockSkew),
-		NotAfter:              a.expiry(days),
+		NotAfter:              c.expiry(days),
 		BasicConstraintsValid: true,
 		KeyUsage:              x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:           []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
@@ -114,7 +114,7 @@ func (a *ca) issue(nodeID string, key crypto.PublicKey, hosts []string, days int
 			template.DNSNames = append(template.DNSNames, host)
 		}
 	}
-	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, key, a.key)
+	der, err := x509.CreateCertificate(rand.Reader, template, c.cert, key, c.key)
 	if err != nil {
 		return nil, err
 	}
@@ -123,14 +123,14 @@ func (a *ca) issue(nodeID string, key crypto.PublicKey, hosts []string, days int
 
 // readCertifiedKey returns the public key of the certificate in certFile. It fails unless this CA has signed
 // the certificate. An expired certificate is accepted.
-func (a *ca) readCertifiedKey(certFile string) (crypto.PublicKey, error) {
+func (c *ca) readCertifiedKey(certFile string) (crypto.PublicKey, error) {
 	text, err := system.ReadFile(certFile)
 	if err != nil {
 		return nil, err
 	}
 	if block, _ := pem.Decode(text); block != nil {
 		cert, err := x509.ParseCertificate(block.Bytes)
-		if err == nil && cert.CheckSignatureFrom(a.cert) == nil {
+		if err == nil && cert.CheckSignatureFrom(c.cert) == nil {
 			return cert.PublicKey, nil
 		}
 	}

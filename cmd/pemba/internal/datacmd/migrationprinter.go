@@ -36,13 +36,13 @@ func (p *migrationPrinter) printf(format string, args ...any) {
 	fmt.Fprintf(p.stdio.Err, format+"\n", args...)
 }
 
-func (p *migrationPrinter) Progress(n migrate.Progress) {
+func (p *migrationPrinter) Progress(progress migrate.Progress) {
 	var pending string
-	if p.isOpenFGA && n.Pending > 0 {
-		pending = "; " + numfmt.Count(n.Pending, "store") + " left in this step"
+	if p.isOpenFGA && progress.Pending > 0 {
+		pending = "; " + numfmt.Count(progress.Pending, "store") + " left in this step"
 	}
 	p.printf("progress: read %s and %s, wrote %s%s",
-		numfmt.Count(n.TuplesRead, "tuple"), numfmt.Count(n.ChangesRead, "change"), numfmt.Count(n.Written, "update"), pending)
+		numfmt.Count(progress.TuplesRead, "tuple"), numfmt.Count(progress.ChangesRead, "change"), numfmt.Count(progress.Written, "update"), pending)
 }
 
 func (p *migrationPrinter) Copied(tenant string, tuples uint64, isStore bool) {

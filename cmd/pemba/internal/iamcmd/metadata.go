@@ -25,10 +25,10 @@ type metadataFlags struct {
 }
 
 // add adds --description and --labels.
-func (o *metadataFlags) add(cmd *cobra.Command) {
-	o.cmd = cmd
-	addDescriptionFlag(cmd, &o.description)
-	cmd.Flags().StringToStringVar(&o.labels, "labels", nil, "labels, `KEY=VALUE,...`; they replace all existing labels")
+func (mf *metadataFlags) add(cmd *cobra.Command) {
+	mf.cmd = cmd
+	addDescriptionFlag(cmd, &mf.description)
+	cmd.Flags().StringToStringVar(&mf.labels, "labels", nil, "labels, `KEY=VALUE,...`; they replace all existing labels")
 }
 
 // addDescriptionFlag adds --description. An empty value clears the description.
@@ -38,36 +38,36 @@ func addDescriptionFlag(cmd *cobra.Command, description *string) {
 }
 
 // addUpdate adds the flags of a command that updates a resource: --description, --labels and --name.
-func (o *metadataFlags) addUpdate(cmd *cobra.Command) {
-	o.add(cmd)
-	cmd.Flags().StringVar(&o.name, "name", "", "new name")
+func (mf *metadataFlags) addUpdate(cmd *cobra.Command) {
+	mf.add(cmd)
+	cmd.Flags().StringVar(&mf.name, "name", "", "new name")
 }
 
-func (o *metadataFlags) addExpiry(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&o.expires, "expires-at", "", "expiry `TIME`, for example 2030-01-31T00:00:00Z, or \"never\"; after that, it can no longer authenticate")
+func (mf *metadataFlags) addExpiry(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&mf.expires, "expires-at", "", "expiry `TIME`, for example 2030-01-31T00:00:00Z, or \"never\"; after that, it can no longer authenticate")
 }
 
 // mask returns an update mask with one field for each flag that the user set. It considers the metadata flags
 // and extraFlags, and returns an error if none of them is set.
-func (o *metadataFlags) mask(extraFlags ...string) (*fieldmaskpb.FieldMask, error) {
+func (mf *metadataFlags) mask(extraFlags ...string) (*fieldmaskpb.FieldMask, error) {
 	m := &fieldmaskpb.FieldMask{}
 	for _, name := range append([]string{"name", "title", "description", "labels", "expires-at"}, extraFlags...) {
-		if f := o.cmd.Flags().Lookup(name); f != nil && f.Changed {
+		if f := mf.cmd.Flags().Lookup(name); f != nil && f.Changed {
 			m.Paths = append(m.Paths, strings.ReplaceAll(name, "-", "_"))
 		}
 	}
 	if len(m.Paths) == 0 {
-		return nil, cli.UsageError(o.cmd, "nothing to change; use at least one flag")
+		return nil, cli.UsageError(mf.cmd, "nothing to change; use at least one flag")
 	}
 	return m, nil
 }
 
 // expiry returns the time in --expires-at, or nil if there is no expiry.
-func (o *metadataFlags) expiry() (*timestamppb.Timestamp, error) {
-	if o.expires == "" || o.expires == "never" {
+func (mf *metadataFlags) expiry() (*timestamppb.Timestamp, error) {
+	if mf.expires == "" || mf.expires == "never" {
 		return nil, nil
 	}
-	return parseTime("--expires-at", o.expires)
+	return parseTime("--expires-at", mf.expires)
 }
 
 func parseTime(flag, text string) (*timestamppb.Timestamp, error) {

@@ -47,14 +47,14 @@ func complete(q query) (any, error) {
 	return list, nil
 }
 
-// accepts reports whether s is a useful completion for the reference m. The symbol must be in scope.
-func (m reference) accepts(s *symbol) bool {
-	if m.role == tuplesetRole {
+// accepts reports whether s is a useful completion for the reference r. The symbol must be in scope.
+func (r reference) accepts(s *symbol) bool {
+	if r.role == tuplesetRole {
 		return s.kind == relationKind
 	}
 	// Do not suggest a permission or partial inside its own definition, unless the name is qualified, as in
 	// parent->view.
-	return s != m.symbol || len(m.before) > 0
+	return s != r.symbol || len(r.before) > 0
 }
 
 // symbolItem returns a completion item for s. The item replaces the text between the start offset and the

@@ -9,19 +9,19 @@ import (
 
 // targets returns the reference at the cursor and the symbols that it resolves to. Both are zero if there is
 // no name at the cursor.
-func (q query) targets() (m reference, found symbolSet, err error) {
-	m, ok := q.file.index().referenceAt(q.offset)
+func (q query) targets() (r reference, found symbolSet, err error) {
+	r, ok := q.file.index().referenceAt(q.offset)
 	if !ok {
-		return m, found, nil
+		return r, found, nil
 	}
 	for _, c := range q.workspace.scopes(q.file) {
-		symbols, err := c.resolve(m)
+		symbols, err := c.resolve(r)
 		if err != nil {
-			return m, found, err
+			return r, found, err
 		}
 		found.add(symbols)
 	}
-	return m, found, nil
+	return r, found, nil
 }
 
 func definition(q query) (any, error) {
@@ -81,8 +81,8 @@ func (q query) occurrences() (locations []protocol.Location, err error) {
 }
 
 // referencesNamed returns all references with the given name, whichever symbol they refer to.
-func (c *scope) referencesNamed(name string) (found []reference) {
-	for _, f := range c.files {
+func (sc *scope) referencesNamed(name string) (found []reference) {
+	for _, f := range sc.files {
 		for _, m := range f.index().references {
 			if m.name == name {
 				found = append(found, m)

@@ -28,63 +28,63 @@ type symbolKey struct {
 }
 
 func newScope(files []*file) *scope {
-	c := &scope{files: files, byKind: map[kind][]*symbol{}, byName: map[symbolKey][]*symbol{}, includers: map[string][]*symbol{}}
+	sc := &scope{files: files, byKind: map[kind][]*symbol{}, byName: map[symbolKey][]*symbol{}, includers: map[string][]*symbol{}}
 	for _, f := range files {
 		for _, s := range f.index().symbols {
 			key := symbolKey{s.kind, s.name}
-			c.byKind[s.kind] = append(c.byKind[s.kind], s)
-			c.byName[key] = append(c.byName[key], s)
+			sc.byKind[s.kind] = append(sc.byKind[s.kind], s)
+			sc.byName[key] = append(sc.byName[key], s)
 			for _, name := range s.spreads {
-				c.includers[name] = append(c.includers[name], s)
+				sc.includers[name] = append(sc.includers[name], s)
 			}
 		}
 	}
-	return c
+	return sc
 }
 
 // kindOfRole gives the kind of top-level symbol that a name in each role refers to.
 var kindOfRole = map[role]kind{typeRole: definitionKind, partialRole: partialKind, caveatRole: caveatKind}
 
-// resolve returns the symbols that m refers to. There can be several if m is on the right side of an arrow or
+// resolve returns the symbols that r refers to. There can be several if r is on the right side of an arrow or
 // inside a partial.
-func (c *scope) resolve(m reference) ([]*symbol, error) {
-	if m.role == declarationRole {
-		return []*symbol{m.symbol}, nil
+func (sc *scope) resolve(r reference) ([]*symbol, error) {
+	if r.role == declarationRole {
+		return []*symbol{r.symbol}, nil
 	}
-	if k, isTopLevel := kindOfRole[m.role]; isTopLevel {
-		found := c.byName[symbolKey{k, m.name}]
-		c.steps += len(found)
-		return found, c.err()
+	if k, isTopLevel := kindOfRole[r.role]; isTopLevel {
+		found := sc.byName[symbolKey{k, r.name}]
+		sc.steps += len(found)
+		return found, sc.err()
 	}
-	all, err := c.candidates(m)
-	return named(all, m.name), err
+	all, err := sc.candidates(r)
+	return named(all, r.name), err
 }
 
-// candidates returns all symbols that would be valid in place of the reference m.
-func (c *scope) candidates(m reference) ([]*symbol, error) {
+// candidates returns all symbols that would be valid in place of the reference r.
+func (sc *scope) candidates(r reference) ([]*symbol, error) {
 	var owners symbolSet
-	switch m.role {
+	switch r.role {
 	case usersetRole:
-		c.add(&owners, c.byName[symbolKey{definitionKind, m.before[0]}])
+		sc.add(&owners, sc.byName[symbolKey{definitionKind, r.before[0]}])
 	case operandRole, tuplesetRole:
-		owners = c.withIncluders(m.symbol.owner)
-		for _, name := range m.before {
-			owners = c.subjectTypes(named(c.members(owners), name))
+		owners = sc.withIncluders(r.symbol.owner)
+		for _, name := range r.before {
+			owners = sc.subjectTypes(named(sc.members(owners), name))
 		}
 	default:
-		return c.byKind[kindOfRole[m.role]], nil
+		return sc.byKind[kindOfRole[r.role]], nil
 	}
-	found := c.members(owners)
-	return found, c.err()
+	found := sc.members(owners)
+	return found, sc.err()
 }
 
 // withIncluders returns the given symbol plus every definition and partial that includes it, directly or
 // indirectly. A partial may refer to relations in any of these.
-func (c *scope) withIncluders(owner *symbol) (owners symbolSet) {
-	c.add(&owners, []*symbol{owner})
+func (sc *scope) withIncluders(owner *symbol) (owners symbolSet) {
+	sc.add(&owners, []*symbol{owner})
 	for i := 0; i < len(owners.list); i++ {
 		if s := owners.list[i]; s.kind == partialKind {
-			c.add(&owners, c.includers[s.name])
+			sc.add(&owners, sc.includers[s.name])
 		}
 	}
 	return owners
@@ -92,38 +92,38 @@ func (c *scope) withIncluders(owner *symbol) (owners symbolSet) {
 
 // members returns the relations and permissions of the given definitions and partials, including any that
 // they inherit from other partials. It modifies the set, so the caller must not use it afterward.
-func (c *scope) members(owners symbolSet) (members []*symbol) {
+func (sc *scope) members(owners symbolSet) (members []*symbol) {
 	for i := 0; i < len(owners.list); i++ {
 		members = append(members, owners.list[i].members...)
 		for _, name := range owners.list[i].spreads {
-			c.add(&owners, c.byName[symbolKey{partialKind, name}])
+			sc.add(&owners, sc.byName[symbolKey{partialKind, name}])
 		}
 	}
-	c.steps += len(members)
+	sc.steps += len(members)
 	return members
 }
 
 // subjectTypes returns the definitions of the relations' subject types. An arrow over these relations leads
 // to one of them.
-func (c *scope) subjectTypes(relations []*symbol) (types symbolSet) {
+func (sc *scope) subjectTypes(relations []*symbol) (types symbolSet) {
 	for _, r := range relations {
 		for _, t := range r.types {
-			c.add(&types, c.byName[symbolKey{definitionKind, t.Type}])
+			sc.add(&types, sc.byName[symbolKey{definitionKind, t.Type}])
 		}
 	}
 	return types
 }
 
 // add adds symbols to a set, unless the maxSteps budget is exhausted.
-func (c *scope) add(set *symbolSet, symbols []*symbol) {
-	c.steps += 1 + len(symbols)
-	if c.err() == nil {
+func (sc *scope) add(set *symbolSet, symbols []*symbol) {
+	sc.steps += 1 + len(symbols)
+	if sc.err() == nil {
 		set.add(symbols)
 	}
 }
 
-func (c *scope) err() error {
-	if c.steps > maxSteps {
+func (sc *scope) err() error {
+	if sc.steps > maxSteps {
 		return errTooComplex
 	}
 	return nil

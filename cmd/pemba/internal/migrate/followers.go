@@ -35,10 +35,10 @@ type followers struct {
 // follow copies all sources and then follows their changes until ctx is done. It reports whether it got as
 // far as calling Reporter.Following. It returns false if ctx is done before then, or if all tenants have
 // failed.
-func (g *migration) follow(ctx context.Context) (isReady bool) {
+func (mg *migration) follow(ctx context.Context) (isReady bool) {
 	f := &followers{
-		migration:  g,
-		slots:      make(chan struct{}, g.config.Parallel),
+		migration:  mg,
+		slots:      make(chan struct{}, mg.config.Parallel),
 		copied:     make(chan *tenantMigration),
 		ended:      make(chan *tenantMigration),
 		running:    map[*tenantMigration]context.CancelFunc{},
@@ -54,12 +54,12 @@ func (g *migration) follow(ctx context.Context) (isReady bool) {
 			return false
 		}
 
-		g.counters.pending.Store(int64(len(f.copying)))
-		g.counters.isFollowing.Store(len(f.copying) == 0)
+		mg.counters.pending.Store(int64(len(f.copying)))
+		mg.counters.isFollowing.Store(len(f.copying) == 0)
 		if !isReady && len(f.copying) == 0 {
 			isReady = true
 			f.reportStopped()
-			g.config.Reporter.Following(f.estimate())
+			mg.config.Reporter.Following(f.estimate())
 		}
 
 		select {
@@ -74,7 +74,7 @@ func (g *migration) follow(ctx context.Context) (isReady bool) {
 		case <-refresh.C:
 			f.refresh(ctx)
 			f.reportStopped()
-			refresh.Reset(refreshInterval + time.Duration(len(g.tenants))*pollDelayPerStore)
+			refresh.Reset(refreshInterval + time.Duration(len(mg.tenants))*pollDelayPerStore)
 		case <-ctx.Done():
 		}
 	}

@@ -60,50 +60,50 @@ func newMigration(c *client.Client, config Config) *migration {
 
 // run migrates all sources, and returns the results sorted by tenant. If a single tenant fails, its error is
 // in its Result.
-func (g *migration) run(ctx context.Context) ([]Result, error) {
+func (mg *migration) run(ctx context.Context) ([]Result, error) {
 	final, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var reporting sync.WaitGroup
-	reporting.Go(func() { g.counters.report(final, g.config.Reporter) })
+	reporting.Go(func() { mg.counters.report(final, mg.config.Reporter) })
 	defer reporting.Wait()
 	defer cancel()
 
-	if err := g.discover(ctx); err != nil || len(g.tenants) == 0 {
+	if err := mg.discover(ctx); err != nil || len(mg.tenants) == 0 {
 		return nil, err
 	}
-	if g.config.Follow {
-		if isReady := g.follow(ctx); !isReady {
-			return g.results(), context.Cause(ctx)
+	if mg.config.Follow {
+		if isReady := mg.follow(ctx); !isReady {
+			return mg.results(), context.Cause(ctx)
 		}
 		ctx = final
-		g.counters.reset()
-		g.config.Reporter.Comparing()
-		if err := g.refresh(ctx); err != nil {
+		mg.counters.reset()
+		mg.config.Reporter.Comparing()
+		if err := mg.refresh(ctx); err != nil {
 			return nil, err
 		}
 	}
-	if err := g.compare(ctx); err != nil {
+	if err := mg.compare(ctx); err != nil {
 		return nil, err
 	}
-	return g.results(), nil
+	return mg.results(), nil
 }
 
-func (g *migration) add(tenant string) *tenantMigration {
-	g.tenants[tenant] = &tenantMigration{migration: g, tenant: tenant, result: Result{Err: errNotStarted}, copiedModels: map[string][sha256.Size]byte{}}
-	return g.tenants[tenant]
+func (mg *migration) add(tenant string) *tenantMigration {
+	mg.tenants[tenant] = &tenantMigration{migration: mg, tenant: tenant, result: Result{Err: errNotStarted}, copiedModels: map[string][sha256.Size]byte{}}
+	return mg.tenants[tenant]
 }
 
-// discover populates g.tenants with one tenant per source. It also adds tenants left by earlier runs whose
+// discover populates mg.tenants with one tenant per source. It also adds tenants left by earlier runs whose
 // OpenFGA stores have since been deleted.
-func (g *migration) discover(ctx context.Context) error {
-	if err := g.refresh(ctx); err != nil || !g.server.allStores {
+func (mg *migration) discover(ctx context.Context) error {
+	if err := mg.refresh(ctx); err != nil || !mg.server.allStores {
 		return err
 	}
 
 	// A source ID depends on the server's address, which may have changed since an earlier run. Recover the
 	// old IDs from the tenants that were copied from this server's current stores.
-	isOurs := map[string]bool{g.server.id: true}
+	isOurs := map[string]bool{mg.server.id: true}
 	others := map[string]string{}
-	for tenant, err := range g.client.ListTenants(ctx) {
+	for tenant, err := range mg.client.ListTenants(ctx) {
 		if err != nil {
 			return err
 		}
@@ -111,13 +111,13 @@ func (g *migration) discover(ctx context.Context) error {
 			continue
 		}
 
-		reply, err := migrationService(g.client).GetMigration(ctx, &internalpb.GetMigrationRequest{Tenant: tenant.Name})
+		reply, err := migrationService(mg.client).GetMigration(ctx, &internalpb.GetMigrationRequest{Tenant: tenant.Name})
 		switch {
 		case err != nil && client.ReasonOf(err) != client.ReasonTenantNotFound:
 			return err
-		case g.tenants[tenant.Name] == nil:
+		case mg.tenants[tenant.Name] == nil:
 			others[tenant.Name] = reply.GetSource()
-		case isSameSource(reply.GetSource(), g.server.id):
+		case isSameSource(reply.GetSource(), mg.server.id):
 			isOurs[reply.GetSource()] = true
 		}
 	}
@@ -127,32 +127,32 @@ func (g *migration) discover(ctx context.Context) error {
 		return nil
 	}
 	for tenant := range others {
-		g.add(tenant)
+		mg.add(tenant)
 	}
-	return g.refresh(ctx)
+	return mg.refresh(ctx)
 }
 
-// refresh updates g.tenants from the current state of the source server and of pemba. It adds a tenant for
+// refresh updates mg.tenants from the current state of the source server and of pemba. It adds a tenant for
 // each new source, and marks deleted sources and conflicts. It removes an entry once both the source and its
 // copy are gone.
-func (g *migration) refresh(ctx context.Context) error {
-	sources, err := g.server.list(ctx, slices.Collect(maps.Keys(g.tenants)))
+func (mg *migration) refresh(ctx context.Context) error {
+	sources, err := mg.server.list(ctx, slices.Collect(maps.Keys(mg.tenants)))
 	if err != nil {
 		return err
 	}
 	for tenant, s := range sources {
-		if g.tenants[tenant] == nil {
-			g.add(tenant)
+		if mg.tenants[tenant] == nil {
+			mg.add(tenant)
 		}
-		if m := g.tenants[tenant]; m.source == nil {
+		if m := mg.tenants[tenant]; m.source == nil {
 			m.source = s
 		}
 	}
 
-	moves := g.sortedTenants()
+	moves := mg.sortedTenants()
 	states := make([]tenantState, len(moves))
 	errs := make([]error, len(moves))
-	g.inParallel(len(moves), func(i int) { states[i], errs[i] = moves[i].inspect(ctx) })
+	mg.inParallel(len(moves), func(i int) { states[i], errs[i] = moves[i].inspect(ctx) })
 	var verifiedThrough string
 	for i, state := range states {
 		if errs[i] != nil && conflictOf(errs[i]) == 0 {
@@ -166,13 +166,13 @@ func (g *migration) refresh(ctx context.Context) error {
 		isMissing := errs[i] == nil && !states[i].exists
 		switch {
 		case m.isDeleted && (isMissing || conflictOf(errs[i]) == Deleted):
-			delete(g.tenants, m.tenant)
+			delete(mg.tenants, m.tenant)
 		case isMissing && m.tenant <= verifiedThrough:
 			m.conflict = &ConflictError{m.tenant, Deleted}
-			g.isCutOver.Store(true)
+			mg.isCutOver.Store(true)
 		case errs[i] != nil:
 			m.conflict = errs[i]
-			g.isCutOver.Store(true)
+			mg.isCutOver.Store(true)
 		}
 	}
 
@@ -184,18 +184,18 @@ func (g *migration) refresh(ctx context.Context) error {
 
 // compare runs the final comparison. It has three steps: mark, reconcile and confirm. Each step finishes for
 // all tenants before the next step begins, so that a write to any source during the comparison is detected.
-func (g *migration) compare(ctx context.Context) error {
-	moves := slices.DeleteFunc(g.sortedTenants(), func(m *tenantMigration) bool { return m.isDeleted || m.conflict != nil })
+func (mg *migration) compare(ctx context.Context) error {
+	moves := slices.DeleteFunc(mg.sortedTenants(), func(m *tenantMigration) bool { return m.isDeleted || m.conflict != nil })
 	// The largest stores take longest, so they start first.
 	slices.SortStableFunc(moves, func(a, b *tenantMigration) int { return cmp.Compare(b.estimate, a.estimate) })
 
 	step := func(do func(*tenantMigration) error) {
-		g.counters.pending.Store(int64(len(moves)))
-		g.inParallel(len(moves), func(i int) {
+		mg.counters.pending.Store(int64(len(moves)))
+		mg.inParallel(len(moves), func(i int) {
 			if m := moves[i]; m.result.Err == nil && ctx.Err() == nil {
-				m.result.Err = g.noteConflict(do(m))
+				m.result.Err = mg.noteConflict(do(m))
 			}
-			g.counters.pending.Add(-1)
+			mg.counters.pending.Add(-1)
 		})
 	}
 
@@ -210,13 +210,13 @@ func (g *migration) compare(ctx context.Context) error {
 	step(func(m *tenantMigration) error { return m.reconcile(ctx) })
 	wait.Sleep(ctx, quietPeriod-time.Since(marked))
 	step(func(m *tenantMigration) error { return m.confirm(ctx) })
-	if err := g.refresh(ctx); err != nil || ctx.Err() != nil {
+	if err := mg.refresh(ctx); err != nil || ctx.Err() != nil {
 		return cmp.Or(context.Cause(ctx), err)
 	}
 
 	var newest string
 	isComplete := true
-	for _, m := range g.sortedTenants() {
+	for _, m := range mg.sortedTenants() {
 		if !isCompared[m] {
 			// This tenant missed the comparison, so treat its source as changed. Typically, its OpenFGA store
 			// was created while the comparison was running.
@@ -230,8 +230,8 @@ func (g *migration) compare(ctx context.Context) error {
 		}
 	}
 
-	if newest != "" && g.server.allStores {
-		g.recordVerified(ctx, moves, newest)
+	if newest != "" && mg.server.allStores {
+		mg.recordVerified(ctx, moves, newest)
 	}
 	return context.Cause(ctx)
 }
@@ -239,8 +239,8 @@ func (g *migration) compare(ctx context.Context) error {
 // recordVerified records in each tenant's claim that all OpenFGA stores up to the given ID have been copied.
 // Later runs use this to recognize copies that were deleted in pemba. It changes no tuples or schemas, so it
 // is safe even after a cutover.
-func (g *migration) recordVerified(ctx context.Context, moves []*tenantMigration, newest string) {
-	g.inParallel(len(moves), func(i int) {
+func (mg *migration) recordVerified(ctx context.Context, moves []*tenantMigration, newest string) {
+	mg.inParallel(len(moves), func(i int) {
 		m := moves[i]
 		if m.hasClaimed.Load() && (m.conflict == nil || conflictOf(m.conflict) == AfterCutover) {
 			m.result.Err = cmp.Or(m.result.Err, m.takeOver(ctx, max(newest, m.claim.verifiedThrough())))
@@ -248,19 +248,19 @@ func (g *migration) recordVerified(ctx context.Context, moves []*tenantMigration
 	})
 }
 
-// noteConflict sets g.isCutOver if err shows that another client has written to a tenant. It returns err.
-func (g *migration) noteConflict(err error) error {
+// noteConflict sets mg.isCutOver if err shows that another client has written to a tenant. It returns err.
+func (mg *migration) noteConflict(err error) error {
 	if conflictOf(err) == Written {
-		g.isCutOver.Store(true)
+		mg.isCutOver.Store(true)
 	}
 	return err
 }
 
 // inParallel calls do(i) for each i in [0, n), with at most Config.Parallel calls running at once.
-func (g *migration) inParallel(n int, do func(i int)) {
+func (mg *migration) inParallel(n int, do func(i int)) {
 	var workers sync.WaitGroup
 	var next atomic.Int64
-	for range min(n, g.config.Parallel) {
+	for range min(n, mg.config.Parallel) {
 		workers.Go(func() {
 			for i := int(next.Add(1)); i <= n; i = int(next.Add(1)) {
 				do(i - 1)
@@ -270,13 +270,13 @@ func (g *migration) inParallel(n int, do func(i int)) {
 	workers.Wait()
 }
 
-func (g *migration) sortedTenants() []*tenantMigration {
-	return slices.SortedFunc(maps.Values(g.tenants), func(a, b *tenantMigration) int { return cmp.Compare(a.tenant, b.tenant) })
+func (mg *migration) sortedTenants() []*tenantMigration {
+	return slices.SortedFunc(maps.Values(mg.tenants), func(a, b *tenantMigration) int { return cmp.Compare(a.tenant, b.tenant) })
 }
 
-func (g *migration) results() []Result {
+func (mg *migration) results() []Result {
 	results := []Result{}
-	for _, m := range g.sortedTenants() {
+	for _, m := range mg.sortedTenants() {
 		results = append(results, m.outcome())
 	}
 	return results

@@ -40,20 +40,20 @@ func (o *listOptions) add(cmd *cobra.Command) {
 }
 
 // request returns a partial request, filled in from the flags.
-func (o *listOptions) request() (r client.ObjectQuery, err error) {
-	r = client.ObjectQuery{IDPrefix: o.prefix, Limit: int(o.Limit), IncludeConditional: o.includeConditional, IncludeErrors: o.includeErrors}
+func (o *listOptions) request() (q client.ObjectQuery, err error) {
+	q = client.ObjectQuery{IDPrefix: o.prefix, Limit: int(o.Limit), IncludeConditional: o.includeConditional, IncludeErrors: o.includeErrors}
 	if o.context != "" {
-		r.Context, err = tuple.DecodeContext([]byte(o.context))
+		q.Context, err = tuple.DecodeContext([]byte(o.context))
 		if err != nil {
-			return r, fmt.Errorf("--context: %w", err)
+			return q, fmt.Errorf("--context: %w", err)
 		}
 	}
-	r.ContextualTuples, err = o.parseTuples()
+	q.ContextualTuples, err = o.parseTuples()
 	if err != nil {
-		return r, err
+		return q, err
 	}
-	r.Consistency, err = o.Consistency()
-	return r, err
+	q.Consistency, err = o.Consistency()
+	return q, err
 }
 
 // NewListCommand returns the command "pemba list" with its subcommands.

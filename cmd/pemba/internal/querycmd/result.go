@@ -37,15 +37,15 @@ type batchResultJSON struct {
 	decisionJSON
 }
 
-func jsonDecision(a checkResult) decisionJSON {
+func jsonDecision(result checkResult) decisionJSON {
 	j := decisionJSON{
-		Decision: cli.DecisionName(a.GetDecision()),
-		Missing:  a.GetMissingContext(),
-		Steps:    a.GetCost().GetSteps(),
-		Reads:    a.GetCost().GetReads(),
+		Decision: cli.DecisionName(result.GetDecision()),
+		Missing:  result.GetMissingContext(),
+		Steps:    result.GetCost().GetSteps(),
+		Reads:    result.GetCost().GetReads(),
 	}
 	// Add the token and the time if they are available. Individual batch results do not have them.
-	if r, ok := a.(interface {
+	if r, ok := result.(interface {
 		GetConsistencyToken() string
 		GetDecisionTime() *timestamppb.Timestamp
 	}); ok {

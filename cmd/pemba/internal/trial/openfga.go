@@ -62,7 +62,7 @@ type openFGAError struct {
 }
 
 // Send implements Server.
-func (s OpenFGA) Send(ctx context.Context, q Query) (response Result, err error) {
+func (o OpenFGA) Send(ctx context.Context, q Query) (response Result, err error) {
 	method, request, err := openFGARequest(q)
 	if err != nil {
 		return response, err
@@ -72,7 +72,7 @@ func (s OpenFGA) Send(ctx context.Context, q Query) (response Result, err error)
 		_, id, _ := strings.Cut(object, ":")
 		return response.add(id, Allowed)
 	}
-	err = s.call(ctx, "/stores/"+url.PathEscape(q.Tenant)+"/"+method, request, func(r *openFGAResponse) (err error) {
+	err = o.call(ctx, "/stores/"+url.PathEscape(q.Tenant)+"/"+method, request, func(r *openFGAResponse) (err error) {
 		response.IsTruncated = r.isTruncated
 		switch {
 		case r.Result != nil:
@@ -106,8 +106,8 @@ func (s OpenFGA) Send(ctx context.Context, q Query) (response Result, err error)
 }
 
 // Stores returns the IDs of the server's OpenFGA stores. It reads only the first page.
-func (s OpenFGA) Stores(ctx context.Context) (ids []string, err error) {
-	err = s.call(ctx, "/stores", nil, func(r *openFGAResponse) error {
+func (o OpenFGA) Stores(ctx context.Context) (ids []string, err error) {
+	err = o.call(ctx, "/stores", nil, func(r *openFGAResponse) error {
 		for _, store := range r.Stores {
 			ids = append(ids, store.ID)
 		}
@@ -173,7 +173,7 @@ func openFGARequest(q Query) (method string, request proto.Message, err error) {
 
 // call sends an HTTP request and passes each JSON object in the response to the given function. It uses POST,
 // or GET if there is no request message.
-func (s OpenFGA) call(ctx context.Context, path string, request proto.Message, visit func(*openFGAResponse) error) (err error) {
+func (o OpenFGA) call(ctx context.Context, path string, request proto.Message, visit func(*openFGAResponse) error) (err error) {
 	method := http.MethodGet
 	var body []byte
 	if request != nil {
@@ -183,14 +183,14 @@ func (s OpenFGA) call(ctx context.Context, path string, request proto.Message, v
 		}
 	}
 
-	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(s.URL, "/")+path, bytes.NewReader(body))
+	r, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(o.URL, "/")+path, bytes.NewReader(body))
 	if err != nil {
 		return &Failure{Code: "not sent", Message: err.Error()}
 	}
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set("User-Agent", UserAgent)
 
-	reply, err := s.HTTP.Do(r)
+	reply, err := o.HTTP.Do(r)
 	if err != nil {
 		return &Failure{Code: "no response", Message: errors.Unwrap(err).Error()}
 	}

@@ -63,15 +63,15 @@ const maxEntries = 1_000_000
 
 // add adds an entry to a list. SpiceDB may return the same ID once for each path that leads to it, in which
 // case Allowed takes precedence.
-func (a *Result) add(id string, d Decision) error {
-	if a.Entries == nil {
-		a.Entries = map[string]Decision{}
+func (r *Result) add(id string, d Decision) error {
+	if r.Entries == nil {
+		r.Entries = map[string]Decision{}
 	}
-	if len(a.Entries) == maxEntries {
+	if len(r.Entries) == maxEntries {
 		return &Failure{Kind: InvalidQuery, Code: "too long", Message: fmt.Sprintf("the list has more than %d entries, which is too long to compare", maxEntries)}
 	}
-	if a.Entries[id] != Allowed {
-		a.Entries[id] = d
+	if r.Entries[id] != Allowed {
+		r.Entries[id] = d
 	}
 	return nil
 }

@@ -135,18 +135,18 @@ func listedDecision(p v1.LookupPermissionship) Decision {
 
 // addSubject adds one LookupSubjects response to the list. For a wildcard, it also adds the excluded
 // subjects.
-func (a *Result) addSubject(m *v1.LookupSubjectsResponse) error {
-	a.NamesExclusions = true
+func (r *Result) addSubject(m *v1.LookupSubjectsResponse) error {
+	r.NamesExclusions = true
 	for _, excluded := range m.GetExcludedSubjects() {
 		decision := Denied
 		if listedDecision(excluded.GetPermissionship()) == Conditional {
 			decision = Conditional
 		}
-		if err := a.add(excluded.GetSubjectObjectId(), decision); err != nil {
+		if err := r.add(excluded.GetSubjectObjectId(), decision); err != nil {
 			return err
 		}
 	}
-	return a.add(m.GetSubject().GetSubjectObjectId(), listedDecision(m.GetSubject().GetPermissionship()))
+	return r.add(m.GetSubject().GetSubjectObjectId(), listedDecision(m.GetSubject().GetPermissionship()))
 }
 
 // receiveAll passes each message of a stream to the given function. It stops at the first error.
