@@ -76,7 +76,7 @@ def split_batch(checks: list[Message]) -> Iterator[list[Message]]:
     total = 0
     for check in checks:
         size = len(json.dumps(check))
-        if len(part) == MAX_BATCH or part and total + size > _MAX_BATCH_BYTES:
+        if len(part) == MAX_BATCH or (part and total + size > _MAX_BATCH_BYTES):
             yield part
             part, total = [], 0
         part.append(check)

@@ -25,7 +25,7 @@ class Outcome:
     @property
     def is_decisive(self) -> bool:
         """Whether the attempt succeeded, or a node rejected the request permanently. A proxy's error page counts as neither."""
-        return self.error is None or self.error.reason is not None and not self.error.is_temporary
+        return self.error is None or (self.error.reason is not None and not self.error.is_temporary)
 
 
 class Hedge:

@@ -291,7 +291,7 @@ def _parse_node(text: str, *, has_secret: bool, has_tls: bool, is_direct: bool =
     if url.scheme == "http" and has_secret and not _is_loopback(url.hostname):
         raise ValueError(f"refusing to send the key without TLS to {url.hostname}; use https, or set insecure to allow it")
     # Bypass the proxy if the key would be sent without TLS, because the proxy may be on another machine.
-    return Node(url.geturl().rstrip("/"), None if is_direct or url.scheme == "http" and has_secret else proxy_for(url))
+    return Node(url.geturl().rstrip("/"), None if is_direct or (url.scheme == "http" and has_secret) else proxy_for(url))
 
 
 def _is_loopback(host: str) -> bool:
@@ -380,7 +380,7 @@ class _Rounds:
         if self._turn == "edge" and await self._leave_edge(error):
             return
 
-        is_final = attempt.has_delivered and not resumes or call.retry_mode == "once" and attempt.may_have_applied
+        is_final = (attempt.has_delivered and not resumes) or (call.retry_mode == "once" and attempt.may_have_applied)
         if attempt.has_delivered and error.code == "deadline_exceeded" and self._turn == "cluster" and len(transport.nodes) > 1:
             # A stream that stalls midway is not hedged, so the other nodes get one more timeout.
             call.restart()
