@@ -34,7 +34,7 @@ import (
 //
 // A revision number alone is ambiguous: a restored cluster may reuse numbers, and a tenant may be deleted and
 // created again. So a token also names the cluster, the cluster's incarnation and the tenant's incarnation,
-// and awaitToken verifies all three. predecessor.go handles tokens from before a restore, and fallback.go
+// and awaitToken verifies all three. consistency_predecessor.go handles tokens from before a restore, and consistency_fallback.go
 // implements LatestOrAny.
 
 // A ConsistencyMode specifies how fresh the data for a request must be.

@@ -22,7 +22,7 @@ import (
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
-// A cluster of three to five nodes runs in virtual time, under the random faults of simfaults_test.go. The
+// A cluster of three to five nodes runs in virtual time, under the random faults of sim_faults_test.go. The
 // test asserts that:
 //
 //   - reads and writes are linearizable, and all members end with the same state and audit trail;

@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// This file, justifygate.go and facts.go compute the facts of an authorized write. The technique is
+// This file, justify_gate.go and justify_facts.go compute the facts of an authorized write. The technique is
 // optimistic concurrency control (Kung and Robinson, 1981): evaluate on a snapshot, record a read set, and
 // validate the read set at commit.
 //

@@ -15,7 +15,7 @@ const (
 	masterKey            = "master"             // fingerprint of the master key that seals the secrets
 	signingKey           = "signing"            // keyringRecord
 	dataKeyKey           = "data-key"           // dataKeyRecord
-	restoredKey          = "restored"           // ID of the cluster, if it was restored from a backup; see restore.go
+	restoredKey          = "restored"           // ID of the cluster, if it was restored from a backup; see service_restore.go
 )
 
 func organizationKey(id string) string { return "organization/" + id }

@@ -23,7 +23,7 @@ const (
 	FederatedCredentialKind = "iam.federatedCredential"
 )
 
-// Prefixes of generated IDs. The prefixes of credentials are in ownedkey.go.
+// Prefixes of generated IDs. The prefixes of credentials are in credential.go.
 const (
 	organizationIDPrefix       = "bpf" // organizations and their federations
 	containerIDPrefix          = "b1g" // clouds and folders

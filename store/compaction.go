@@ -1,6 +1,6 @@
 package store
 
-// This file reclaims the memory of old tuple versions. With MVCC (see version.go), a deletion frees nothing,
+// This file reclaims the memory of old tuple versions. With MVCC (see tenant_versions.go), a deletion frees nothing,
 // because views of earlier revisions still need the version. The version becomes dead when the horizon, the
 // oldest revision at which a view can be opened, reaches the deletion. Even then we cannot remove it in
 // place: readers take no locks, and a view that was opened earlier may still be reading it.
@@ -46,7 +46,7 @@ package store
 //
 // A compaction renumbers references and ObjectIDs, so these are meaningful only within one generation. It
 // preserves the order of the versions and every query result, so each node compacts on its own schedule.
-// reclaim.go decides when to start, and runs the steps.
+// compaction_schedule.go decides when to start, and runs the steps.
 
 // A compaction copies a generation into a new one, leaving out the dead versions, which no new view can see.
 // It also leaves out the objects, caveats and tuple sets that only dead versions use.

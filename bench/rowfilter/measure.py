@@ -1,6 +1,6 @@
 """Compares two ways to fetch a page and a total from PostgreSQL: listing all allowed IDs, and a row filter.
 
-rowfilter_test.go starts the servers and runs this script. It prints Markdown tables, and fails if an answer is wrong.
+row_filter_test.go starts the servers and runs this script. It prints Markdown tables, and fails if an answer is wrong.
 bench/results/row-filters.md describes the method.
 """
 

@@ -23,7 +23,7 @@ import (
 )
 
 // The differential test compares pemba with OpenFGA and SpiceDB on the boundary values of caveat parameters. This file
-// uses their recorded results, and differentialexternal_test.go queries the real servers.
+// uses their recorded results, and differential_external_test.go queries the real servers.
 
 // A caveatProbe is a caveat with the parameters p and q. q has a fixed value, and p takes each of the values.
 type caveatProbe struct {

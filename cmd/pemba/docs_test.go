@@ -515,7 +515,7 @@ func TestDocs_CodeTabsAreCompleteAndTested(t *testing.T) {
 // The files in the guide to syncs must be copied from the example, which has tests, or from the tests of the follower.
 func TestDocs_FilesOfTheSyncGuideAreTested(t *testing.T) {
 	tested := harness.ReadFile(t, "../../examples/sync/sync.yaml") + harness.ReadFile(t, "../../dbsync/follower_test.go") +
-		harness.ReadFile(t, "../../dbsync/routine_test.go")
+		harness.ReadFile(t, "../../dbsync/follower_routine_test.go")
 	found := blocks(t, "../../docs/guides/sync.md", "yaml")
 	if len(found) == 0 {
 		t.Error("got no block of yaml in the guide, want one")

@@ -42,7 +42,7 @@ func TestEveryCommand_EscapesItsErrors(t *testing.T) {
 func TestCommands_UseOnlyTheStreamsThatTheyAreGiven(t *testing.T) {
 	bypass := regexp.MustCompile(`os\.Std(out|err)|fmt\.Print|\bs?log\.(Print|Fatal|Default|Info\(|Warn\(|Error\()|\.Raw\b`)
 	err := filepath.WalkDir("internal", func(name string, entry fs.DirEntry, err error) error {
-		ownsStreams := entry.Name() == "escaper.go" || entry.Name() == "progress.go"
+		ownsStreams := entry.Name() == "output_escaper.go" || entry.Name() == "output_progress.go"
 		if err != nil || ownsStreams || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
 			return err
 		}

@@ -18,7 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
-// These tests use a second pemba as the other server. trialexternal_test.go uses the real ones.
+// These tests use a second pemba as the other server. trial_external_test.go uses the real ones.
 
 // trialResult has the parts of a trial's JSON report that tests compare.
 type trialResult struct {

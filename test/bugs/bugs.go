@@ -100,5 +100,5 @@ func addSwitch(o *overlay.Overlay, root, file string) error {
 	if err != nil {
 		return err
 	}
-	return o.Add(filepath.Join(filepath.Dir(file), "activebug.go"), fmt.Appendf(nil, switchSource, parsed.Name.Name))
+	return o.Add(filepath.Join(filepath.Dir(file), "active_bug.go"), fmt.Appendf(nil, switchSource, parsed.Name.Name))
 }

@@ -23,14 +23,14 @@ const root = "../.."
 
 // formats lists the constants and tables that hold the versions of formats. Most are not exported, so the tests read the source.
 var formats = []struct{ name, file, constant string }{
-	{"feature-level", "store/format.go", "FeatureLevel"},
-	{"log-entry", "store/codec.go", "entryVersion"},
+	{"feature-level", "store/feature_level.go", "FeatureLevel"},
+	{"log-entry", "store/command_codec.go", "entryVersion"},
 	{"snapshot", "store/snapshot.go", "snapshotFormats"},
 	{"archive", "store/backup/writer.go", "formats"},
 	{"data-directory", "cluster/internal/disk/identity.go", "Formats"},
 	{"protocol", "cluster/member/protocol.go", "Protocol"},
 	{"consistency-token", "proto/consistencytoken/token.go", "prefix"},
-	{"iam-sealed-secret", "iam/credential/masterkey.go", "sealVersion"},
+	{"iam-sealed-secret", "iam/credential/master_key.go", "sealVersion"},
 	{"iam-token", "iam/credential/token.go", "tokenVersion"},
 	{"iam-session", "iam/credential/session.go", "sessionVersion"},
 	{"database", "pglog/migration.go", "Formats"},

@@ -29,7 +29,7 @@ func limitReference(settings string) string {
 		if section.text != "" {
 			text, err := source.expand(section.text)
 			if err != nil {
-				log.Fatalf("%s: %v; correct the section in tools/docs/limittable.go", section.title, err)
+				log.Fatalf("%s: %v; correct the section in tools/docs/limit_table.go", section.title, err)
 			}
 			page.WriteString(text + "\n\n")
 		}
@@ -44,7 +44,7 @@ func limitReference(settings string) string {
 
 			value, err := source.expand(l.value)
 			if err != nil {
-				log.Fatalf("%s: %v; correct the row in tools/docs/limittable.go", l.what, err)
+				log.Fatalf("%s: %v; correct the row in tools/docs/limit_table.go", l.what, err)
 			}
 			reason := "no error"
 			if l.reason != "" {

@@ -19,7 +19,7 @@ import (
 type edit struct{ file, pattern, replacement string }
 
 const (
-	levelFile    = "store/format.go"
+	levelFile    = "store/feature_level.go"
 	levelPattern = `const FeatureLevel = (\d+)`
 	// tablePattern matches a store.Formats literal up to its closing brace. newVersion appends a format
 	// version that no real release has.
@@ -38,13 +38,13 @@ var edits = []edit{
 	{"pglog/migration.go", tablePattern, newVersion},
 
 	// Step 3 adds a field to commands, a field to snapshots, a column, and a feature: creating the tenant "next-level".
-	{"store/codec.go", `dst = append\(dst, byte\(c.Kind\)\)`, `$0; if c.FeatureLevel >= LEVEL { dst = appendString(dst, "new") }`},
-	{"store/codec.go", `c := Command\{FeatureLevel: .*`, `$0; if c.FeatureLevel >= LEVEL { r.string() }`},
+	{"store/command_codec.go", `dst = append\(dst, byte\(c.Kind\)\)`, `$0; if c.FeatureLevel >= LEVEL { dst = appendString(dst, "new") }`},
+	{"store/command_codec.go", `c := Command\{FeatureLevel: .*`, `$0; if c.FeatureLevel >= LEVEL { r.string() }`},
 	{"store/snapshot.go", `b = appendWatermark\(b, c.state.watermark\)`, `$0; if c.FeatureLevel() >= LEVEL { b = appendString(b, "new") }`},
 	{"store/restore.go", `l.wantTenants = r.uvarint\(\)`, `if l.format >= 99 { r.string() }; $0`},
 	{"pglog/nodes.sql", `CREATE TABLE pemba_log.shared_state \(`, `$0 pretend integer,`},
 	{"pglog/migration.go", `map\[int\]migration\{`, `$0 LEVEL: {expand: "ALTER TABLE pemba_log.shared_state ADD COLUMN IF NOT EXISTS pretend integer;"},`},
-	{"pglog/roster.go", `UPDATE pemba_log.shared_state SET`, `$0 pretend = 1,`},
+	{"pglog/node_roster.go", `UPDATE pemba_log.shared_state SET`, `$0 pretend = 1,`},
 	{levelFile, `RequiredLevel\(\) int \{`, `$0 if c.Kind == KindCreateTenant && c.Tenant == "next-level" { return LEVEL }`},
 }
 

@@ -59,7 +59,7 @@ type vendor struct {
 	deleteFederation   change[*saml.DeleteFederationRequest]
 }
 
-// versions maps each SDK version to the function that connects with it. vendorv1_test.go adds version 1.
+// versions maps each SDK version to the function that connects with it. vendor_v1_test.go adds version 1.
 var versions = map[string]func(*testing.T, *cloud, secret) *vendor{"v2": connectV2}
 
 func connectV2(t *testing.T, c *cloud, s secret) *vendor {

@@ -6,7 +6,7 @@ import "slices"
 //
 // The initial member with the lowest ID is the proposer. It asks each initial member to promise, durably,
 // that it will follow this plan and create no other cluster. Once all have promised, the proposer alone
-// bootstraps the cluster. See cluster/bootstrap.go for an example.
+// bootstraps the cluster. See cluster/join_bootstrap.go for an example.
 type BootstrapPlan struct {
 	// Cluster is the UUID of the new cluster.
 	Cluster string `json:"cluster"`

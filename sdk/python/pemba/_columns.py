@@ -1,4 +1,4 @@
-"""Describes an application's table for a row filter, as client/columns.go does."""
+"""Describes an application's table for a row filter, as client/row_filter_columns.go does."""
 
 import re
 from collections.abc import Mapping

@@ -1,4 +1,7 @@
-"""Renders the leaves of a row filter as SQL. client/sql.go renders the same text, and explains the casts, the collations and the two forms of UUIDs."""
+"""Renders the leaves of a row filter as SQL.
+
+client/row_filter_sql.go renders the same text, and explains the casts, the collations and the two forms of UUIDs.
+"""
 
 import json
 from collections.abc import Callable

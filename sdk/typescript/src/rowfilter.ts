@@ -1,4 +1,4 @@
-// Row filters, as in client/rowfilter.go. docs/guides/row-filters.md explains how to use them.
+// Row filters, as in client/row_filter.go. docs/guides/row-filters.md explains how to use them.
 
 import { canHold, canIgnore, type Column, type Columns } from "./columns.js";
 import { PembaError } from "./errors.js";

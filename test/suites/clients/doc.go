@@ -4,5 +4,5 @@
 // This package is not part of the supported API and may change in any version.
 //
 // Each client is controlled through a driver, which reads one command per line and prints a one-line
-// response. godriver_test.go has the Go driver and documents the commands. The other drivers are in testdata.
+// response. go_driver_test.go has the Go driver and documents the commands. The other drivers are in testdata.
 package clients

@@ -30,7 +30,7 @@ import (
 // quickTakeover is a flag that makes a standby sync follower take over after only one second.
 const quickTakeover = "--takeover-timeout=1s"
 
-// newSyncWorld starts a site with the tables of syncworld_test.go. bug names a deliberate bug, or is empty.
+// newSyncWorld starts a site with the tables of sync_world_test.go. bug names a deliberate bug, or is empty.
 func newSyncWorld(t *testing.T, nodes int, postgres *pgtest.Server, bug string) *syncSite {
 	t.Helper()
 	return newSyncSite(t, syncSetup{

@@ -15,7 +15,7 @@ import (
 // literalsAllowed lists the files that may contain string literals that look like error reasons.
 var literalsAllowed = []string{
 	"client/reasons.go",                  // is generated from the table of reasons
-	"cluster/failure.go",                 // defines the error codes that nodes send to each other
+	"cluster/peer_failure.go",            // defines the error codes that nodes send to each other
 	"cmd/pemba/internal/opscmd/serve.go", // has such a placeholder in the help of --log-level
 }
 

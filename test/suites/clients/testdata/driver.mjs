@@ -1,4 +1,4 @@
-// The driver for the TypeScript client. ../godriver_test.go describes the commands.
+// The driver for the TypeScript client. ../go_driver_test.go describes the commands.
 import { AsyncLocalStorage } from "node:async_hooks";
 import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";

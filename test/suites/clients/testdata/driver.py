@@ -1,4 +1,4 @@
-"""The driver for the Python clients. Its argument is Python or AsyncPython. ../godriver_test.go describes the commands."""
+"""The driver for the Python clients. Its argument is Python or AsyncPython. ../go_driver_test.go describes the commands."""
 import asyncio
 import contextvars
 import importlib
