@@ -1,5 +1,6 @@
 // Package schema implements pemba's schema language. It parses, validates, prints and compares schemas, and
-// evaluates their caveats. It needs no server.
+// evaluates their caveats. It needs no server. This package is not part of the supported API and may change in
+// any version.
 //
 // [Parse] checks the syntax and returns a syntax tree, and [Validate] then checks names and types. Both
 // report errors as [Errors], with line and column. [Print] formats a schema, [Diff] compares two schemas, and

@@ -10,7 +10,7 @@ import (
 
 // supported lists the packages whose API other modules can rely on. It does not cover the packages below them.
 var supported = []string{
-	"client", "tuple", "schema", "server", "server/pembatest", "replica", "iam/iamclient", "proto/pemba/v1", "proto/pemba/iam/v1",
+	"client", "tuple", "server", "server/pembatest", "replica", "iam/iamclient", "proto/pemba/v1", "proto/pemba/iam/v1",
 }
 
 func isSupported(dir string) bool { return slices.Contains(supported, dir) }
