@@ -58,8 +58,8 @@ func (sc *schemaCache) trim(grown *tenantSchema) {
 	isOwn := func(s *tenantSchema) bool { return s.origin.tenant == grown.origin.tenant && !sc.isPinned(s) }
 	others := sc.size - pinned - sc.sizeOfAll(isOwn)
 	share := work.Share(work.OwnerPart, capacity, others, 0)
-	sc.evictDownTo(pinned+others+share, func(ts *tenantSchema) bool { return ts != grown && isOwn(ts) })
-	sc.evictDownTo(pinned+capacity, func(c *tenantSchema) bool { return c != grown && !sc.isPinned(c) })
+	sc.evictDownTo(pinned+others+share, func(s *tenantSchema) bool { return s != grown && isOwn(s) })
+	sc.evictDownTo(pinned+capacity, func(s *tenantSchema) bool { return s != grown && !sc.isPinned(s) })
 }
 
 // evictDownTo evicts schemas for which isSelected is true until the cache holds at most size bytes. It

@@ -145,7 +145,7 @@ func (q *batchQueue) closeBatch() *batch {
 	return t
 }
 
-// expire is called when the batch merged has waited for maxBatchWait. If merged has not been sent yet, expire sends it
+// expire is called when a batch has waited for maxBatchWait. If it has not been sent yet, expire sends it
 // and starts a new queue, so that later checks do not wait for the slow calls in the old queue.
 func (b *batcher) expire(merged *batch) {
 	b.mu.Lock()
@@ -184,7 +184,7 @@ func (b *batcher) finishCall(queue *batchQueue) *batch {
 	return nil
 }
 
-// send sends merged. It then keeps sending the next batch of the same queue, as long as one is ready.
+// send sends a batch. It then keeps sending the next batch of the same queue, as long as one is ready.
 func (b *batcher) send(merged *batch) {
 	for merged != nil {
 		m := &merged.request.message

@@ -57,7 +57,7 @@ func (w *walk) inspectTupleSet(object store.ObjectID, sh *shape) iter.Seq[inspec
 	}
 }
 
-// inspectTuple returns the tuple with the given object, shape sh and the given subject, and whether it exists.
+// inspectTuple returns the tuple with the given object, shape and subject, and whether it exists.
 func (w *walk) inspectTuple(object store.ObjectID, sh *shape, subject store.ObjectID) (inspectedTuple, bool) {
 	if !w.chargeRead() {
 		return inspectedTuple{}, false

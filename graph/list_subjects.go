@@ -517,8 +517,8 @@ func (l *subjectList) decideNamed(subject store.ObjectID, c certainty) {
 		got = l.checkNamed(subject)
 	}
 
-	// Even if both are conditional, some context may allow "*" but deny the subject. This holds however it was
-	// reached, because another tuple may revoke what that path grants.
+	// Even if both are conditional, some context may allow "*" but deny the subject. This holds however the
+	// subject was reached, because another tuple may revoke what that path grants.
 	isException := l.exceptions && l.common.decision != Denied && got.decision != Allowed
 	isCoveredByWildcard := c == negated && got.equal(l.common) && !isException
 	if !l.canContinue() || (l.wildcardListed && isCoveredByWildcard) {

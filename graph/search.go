@@ -229,7 +229,7 @@ func (w *walk) targetGroups(families []int32) bool {
 	return true
 }
 
-// evalHit returns the value of the tuple set of the object and shape sh. It is called when the search has
+// evalHit returns the value of the object's tuple set of shape sh. It is called when the search has
 // found a candidate tuple in the set. The last two arguments give that tuple's subject, and tell whether it
 // is free of caveats and expiries. If the candidate alone does not prove access, evalHit looks up every tuple
 // in the set that could match.

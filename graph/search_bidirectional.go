@@ -231,8 +231,8 @@ func (w *walk) narrow(to goal) *reverseSearch {
 	return &s.reverseSearch
 }
 
-// isRuledOut reports whether a complete reverse search has shown that the goal denies the subjects on object
-// the object.
+// isRuledOut reports whether a complete reverse search has shown that the goal denies the subjects on the
+// object.
 func (w *walk) isRuledOut(to goal, object store.ObjectID) bool {
 	s := w.searchFor(to)
 	return s.isUsable() && !s.has(object)

@@ -118,8 +118,8 @@ func (w *walk) speculate(path map[tupleSetID]store.ObjectID) {
 	walks.Put(speculative)
 }
 
-// followPath takes the next step along a speculative walk's path. If the path passes through the tuple set of
-// the object and shape sh, followPath evaluates the given program on the next object. Otherwise it returns
+// followPath takes the next step along a speculative walk's path. If the path passes through the object's
+// tuple set of shape sh, followPath evaluates the given program on the next object. Otherwise it returns
 // denied.
 func (w *walk) followPath(object store.ObjectID, sh *shape, program int32) value {
 	r := &w.narrowing.root

@@ -2,7 +2,7 @@ package graph
 
 import "github.com/pemba-authz/pemba/store"
 
-// find looks up the tuple with the given object, shape sh and the given subject, and returns its value. The
+// find looks up the tuple with the given object, shape and subject, and returns its value. The
 // value is denied if the tuple does not exist, has expired or is not allowed by the schema.
 func (w *walk) find(object store.ObjectID, sh *shape, subject store.ObjectID) value {
 	if !w.chargeRead() {

@@ -396,7 +396,7 @@ type candidates struct {
 	tuples []graph.Override
 }
 
-// add adds override as a candidate. It replaces any earlier candidate with the same key, because later candidates
+// add adds a candidate. It replaces any earlier candidate with the same key, because later candidates
 // are more specific. The list is normally limited to MaxCandidates. The limit is doubled for tuples that name
 // both the queried subject and the queried object.
 func (c *candidates) add(override graph.Override) {
