@@ -251,6 +251,7 @@ func (c *openFGAChangeReader) readChanges(ctx context.Context) error {
 	t := task{scheduler: c.tenant.service.scheduler}
 	defer t.release()
 
+	// Once the audit trail has been read, also stop when the time is up, even if the page is empty.
 	end := time.Now().Add(beforeDeadline(ctx, maxPageTime))
 	for c.revision < c.latest.Revision() && (!c.hasReadTrail || time.Now().Before(end)) {
 		revisions, next, err := c.fromHistory()

@@ -235,6 +235,7 @@ func (e *objectEstimator) follow(w *walk, i int32, object store.ObjectID) {
 	case opIntersection:
 		e.push(e.chooser.fromObject(i, object), object)
 	case opExclusion:
+		// Follow only the base, because the subtracted operand cannot add subjects.
 		e.push(r.from, object)
 	}
 }

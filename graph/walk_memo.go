@@ -150,6 +150,7 @@ func (w *walk) lookup(index int32) (v value, known bool) {
 	case e.state == final && fits:
 		// The value can be used as it is.
 	case (e.state == inProgress || e.state == provisional) && e.stratum < m.stratum:
+		// The entry is unfinished and began under fewer negations, so the cycle passes through a negation.
 		return w.abortForSolver(index), true
 	case e.state == inProgress:
 		e.read = true

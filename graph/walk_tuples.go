@@ -16,6 +16,7 @@ func (w *walk) find(object store.ObjectID, sh *shape, subject store.ObjectID) va
 		}
 	}
 
+	// Local objects exist only in this query, so no stored tuple names them.
 	if subject == 0 || isLocal(object) || isLocal(subject) {
 		return value{truth: denied}
 	}

@@ -307,6 +307,7 @@ func (n *Node) Follow(ctx context.Context, tenant string) (*Log, error) {
 		l.followers.Add(1)
 		l.mu.Unlock()
 		err = l.awaitLoad(ctx, result)
+		// The log of a nonexistent tenant is evicted as soon as it loads, so retrying it would never end.
 		h := l.currentHead()
 		if err == nil && (n.find(tenant) == l || !h.exists()) {
 			context.AfterFunc(ctx, func() { l.followers.Add(-1) })

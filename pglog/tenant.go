@@ -52,6 +52,8 @@ func (l *Log) changeTenant(ctx context.Context, c store.Command) (store.Outcome,
 	// write.
 	tracked.End(cmp.Or(err, out.Err()))
 	l.ledger.Settle(&claim, out)
+
+	// The command may name another log's tenant. If it names this log's tenant, catch up even after a rejection.
 	if err != nil || (out.Code != store.OK && logOf(c.Tenant) != l.tenant) {
 		return out, err
 	}

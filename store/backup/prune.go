@@ -10,7 +10,7 @@ import (
 
 // Prune deletes a cluster's oldest archives, and returns their names. The keep argument is the number of
 // intact archives to retain. The newest argument describes an archive that the caller has just verified. It
-// counts as retained, and only older archives can be deleted.
+// counts as retained unless it is dated after the watermark. Only older archives can be deleted.
 //
 // Prune verifies each older archive before it counts that archive as retained. It neither counts nor deletes:
 //
