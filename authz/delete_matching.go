@@ -113,7 +113,7 @@ func (tn *Tenant) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 			by:                by,
 			request:           &r,
 			progress:          progress,
-			maxBytes:          updateBytes(r.Preconditions) - len(r.Metadata),
+			maxBytes:          maxUpdateBytes(r.Preconditions) - len(r.Metadata),
 			requireNoNewMatch: canAddPrecondition && !acceptsNewMatches,
 			report:            Deletion{Token: reading.Token, Start: reading.Token},
 			remaining:         cmp.Or(r.Limit, math.MaxUint64),
@@ -180,8 +180,8 @@ func withoutMatches(ctx context.Context, err error) error {
 // over.
 var errNewMatch = errors.New("a matching tuple was written")
 
-// updateBytes returns how many bytes of updates fit into a command with these preconditions.
-func updateBytes(preconditions []Precondition) int {
+// maxUpdateBytes returns how many bytes of updates fit into a command with these preconditions.
+func maxUpdateBytes(preconditions []Precondition) int {
 	// Leave 8 KiB for the tenant and caller names, the change reason and one more precondition.
 	capacity := store.MaxCommandBytes - 8<<10
 	for _, p := range preconditions {

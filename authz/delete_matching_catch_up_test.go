@@ -22,7 +22,7 @@ func TestDeleteMatching_CatchesUpWithWritesSinceItsView(t *testing.T) {
 		}
 		deleters = append(deleters, &deleter{
 			tenant: w.open(), reading: reading, by: ann, request: r, progress: func(Deletion) error { return nil },
-			maxBytes: updateBytes(nil), requireNoNewMatch: true, remaining: 1_000_000,
+			maxBytes: maxUpdateBytes(nil), requireNoNewMatch: true, remaining: 1_000_000,
 		})
 	}
 	texts := []string{"doc:0-new#viewer@user:ann"}

@@ -285,7 +285,7 @@ func (r *Removal) EachKept(ctx context.Context, yield func([]KeptTuple) error) e
 // eachWrite divides the tuples to delete into writes, and passes the updates of each write to yield. If one
 // write is not enough, the references that can deny access start a new one, so that they share it if they fit.
 func (r *Removal) eachWrite(ctx context.Context, yield func([]Update) error) error {
-	capacity := updateBytes(nil)
+	capacity := maxUpdateBytes(nil)
 	needsNewWrite := r.DeletedCount > maxAtomicDeletes || r.deletedBytes > capacity
 
 	var updates []Update
@@ -323,7 +323,7 @@ func (r *Removal) eachWrite(ctx context.Context, yield func([]Update) error) err
 func (r *Removal) reserveWrite(ctx context.Context) (*work.Lease, error) {
 	memory := &r.tenant.service.scheduler.Memory
 	owner := work.Of(ctx).Owner()
-	needed := int64(min(r.DeletedCount, maxAtomicDeletes)*deletedTupleBytes + min(r.deletedBytes, updateBytes(nil)))
+	needed := int64(min(r.DeletedCount, maxAtomicDeletes)*deletedTupleBytes + min(r.deletedBytes, maxUpdateBytes(nil)))
 	needed = min(needed, memory.MaxShare(owner))
 	lease := memory.Lease(owner)
 	if lease.Raise(needed) == nil {

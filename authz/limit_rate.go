@@ -101,9 +101,9 @@ func (p *Privileges) WithinLimits() error {
 	return p.Rate.rejection(p.Rate.wait(sinceStart(), 1))
 }
 
-// await is like Admit, but waits for the rate limit instead of failing. It throttles streams that must not be
+// awaitRateLimit is like Admit, but waits instead of failing. It throttles streams that must not be
 // rejected halfway, because their clients would have to start over.
-func (p *Privileges) await(ctx context.Context) error {
+func (p *Privileges) awaitRateLimit(ctx context.Context) error {
 	for p != nil && p.Rate != nil {
 		delay := p.Rate.take(sinceStart(), 1)
 		if delay == 0 {

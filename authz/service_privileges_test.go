@@ -393,7 +393,7 @@ func TestRateLimit(t *testing.T) {
 		begun := time.Now()
 		// Wait for the limit, as an import does for each batch.
 		for range 10 {
-			if err := r.await(ctx); err != nil {
+			if err := r.awaitRateLimit(ctx); err != nil {
 				t.Error(err)
 			}
 		}
@@ -403,7 +403,7 @@ func TestRateLimit(t *testing.T) {
 
 		ended, cancel := context.WithCancel(ctx)
 		cancel()
-		if err := r.await(ended); !errors.Is(err, context.Canceled) {
+		if err := r.awaitRateLimit(ended); !errors.Is(err, context.Canceled) {
 			t.Errorf("waiting without a caller: %v", err)
 		}
 	})

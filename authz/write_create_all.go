@@ -27,7 +27,7 @@ func (tn *Tenant) CreateAll(ctx context.Context, by Caller, tuples iter.Seq2[tup
 
 	var batch []Update
 	size := 0
-	maxBytes := updateBytes(nil)
+	maxBytes := maxUpdateBytes(nil)
 	flush := func() error {
 		if _, err := tn.write(ctx, by, WriteRequest{Updates: batch}, incarnation); err != nil {
 			return creationError(err, created)
@@ -47,7 +47,7 @@ func (tn *Tenant) CreateAll(ctx context.Context, by Caller, tuples iter.Seq2[tup
 			if err := flush(); err != nil {
 				return created, err
 			}
-			if err := PrivilegesOf(ctx).await(ctx); err != nil {
+			if err := PrivilegesOf(ctx).awaitRateLimit(ctx); err != nil {
 				return created, creationError(contextError(err), created)
 			}
 		}

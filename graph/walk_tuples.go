@@ -20,8 +20,8 @@ func (w *walk) find(object store.ObjectID, sh *shape, subject store.ObjectID) va
 	if subject == 0 || isLocal(object) || isLocal(subject) {
 		return value{truth: denied}
 	}
-	f, ok, passed := w.view.FindCounted(object, sh.id, subject)
-	if passed > 0 && !w.skip(passed) {
+	f, ok, skipped := w.view.FindCounted(object, sh.id, subject)
+	if skipped > 0 && !w.skip(skipped) {
 		return value{truth: aborted}
 	}
 	if !ok {
