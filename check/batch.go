@@ -45,10 +45,8 @@ var batches = sync.Pool{New: func() any { return new(Batch) }}
 // OpenBatch returns a Batch for the view v. The caller must close it, even after a panic.
 func (c *Checker) OpenBatch(ctx context.Context, g *graph.Graph, v store.View) *Batch {
 	b := batches.Get().(*Batch)
-	b.checker = c
-	b.ctx = ctx
-	b.graph = g
-	b.view = v
+	// With separate assignments, the function would be too large to inline.
+	b.checker, b.ctx, b.graph, b.view = c, ctx, g, v
 	return b
 }
 
