@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/oidc"
 	"github.com/pemba-authz/pemba/proto/apierr"
@@ -109,7 +110,7 @@ func (s *SignIn) redeem(ctx context.Context) (map[string]any, *authz.Error) {
 // because the client is not authenticated.
 func (s *SignIn) failure(cause error, reason apierr.Reason, message string) *authz.Error {
 	if s.failures.Admit() == nil {
-		s.Log.Info("console sign-in failed", "error", guard.Truncate(cause.Error(), maxLoggedError))
+		s.Log.Info("console sign-in failed", "error", excerpt.Truncate(cause.Error(), maxLoggedError))
 	}
 	return &authz.Error{Reason: reason, Message: message, Fix: "try again; the server's log has the cause"}
 }

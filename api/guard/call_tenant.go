@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
@@ -81,10 +82,11 @@ func CheckTenantHeader(ctx context.Context, field, tenant string) error {
 		isOwnDefault := c.caller.Privileges != nil && name == c.caller.Privileges.Default
 		if isOtherTenant(name) && !isOwnDefault {
 			return &authz.Error{
-				Reason:  apierr.MissingField,
-				Field:   field,
-				Message: fmt.Sprintf("%s is missing, which means %q, but the %s header names %q", field, authz.DefaultTenant, TenantHeader, Truncate(name, MaxQuoted)),
-				Fix:     "set the field, because the header does not select the tenant in this API",
+				Reason: apierr.MissingField,
+				Field:  field,
+				Message: fmt.Sprintf("%s is missing, which means %q, but the %s header names %q",
+					field, authz.DefaultTenant, TenantHeader, excerpt.Truncate(name, excerpt.MaxQuoted)),
+				Fix: "set the field, because the header does not select the tenant in this API",
 			}
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"runtime/debug"
-	"strings"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -18,6 +17,7 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
@@ -133,7 +133,7 @@ func NewStatus(e *authz.Error, domain string, details ...protoadapt.MessageV1) *
 // another product's errors.
 func NewForeignStatus(e *authz.Error, code codes.Code, reason, domain string, details ...protoadapt.MessageV1) *status.Status {
 	info := &errdetails.ErrorInfo{Reason: reason, Domain: domain, Metadata: e.ClientMetadata()}
-	for key, value := range map[string]string{"value": Truncate(e.Value, MaxQuoted), "fix": e.Fix} {
+	for key, value := range map[string]string{"value": excerpt.Truncate(e.Value, excerpt.MaxQuoted), "fix": e.Fix} {
 		if value != "" {
 			info.Metadata[key] = value
 		}
@@ -158,24 +158,11 @@ func NewForeignStatus(e *authz.Error, code codes.Code, reason, domain string, de
 // metadata value. Fix is truncated to half the limit.
 func Shorten(e *authz.Error, limit int) *authz.Error {
 	out := *e
-	out.Message = Truncate(e.Message, limit)
-	out.Fix = Truncate(e.Fix, limit/2)
+	out.Message = excerpt.Truncate(e.Message, limit)
+	out.Fix = excerpt.Truncate(e.Fix, limit/2)
 	out.Metadata = maps.Clone(e.Metadata)
 	for key, value := range out.Metadata {
-		out.Metadata[key] = Truncate(value, limit)
+		out.Metadata[key] = excerpt.Truncate(value, limit)
 	}
 	return &out
-}
-
-// MaxQuoted is the maximum number of bytes of a request value that an error message quotes.
-const MaxQuoted = 128
-
-// Truncate converts s to valid UTF-8 and shortens it to the given number of bytes. A shortened result ends in
-// "...".
-func Truncate(s string, limit int) string {
-	s = strings.ToValidUTF8(s, "?")
-	if len(s) <= limit {
-		return s
-	}
-	return strings.ToValidUTF8(s[:limit-3], "") + "..."
 }

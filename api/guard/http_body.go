@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/api/guard/strictjson"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
@@ -78,11 +79,11 @@ func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
 		return nil, evicted
 	}
 	if err != nil {
-		return nil, cmp.Or(findDomainError(err), malformed("the body is incomplete"))
+		return nil, cmp.Or(findDomainError(err), strictjson.Malformed("the body is incomplete"))
 	}
 
 	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && !strings.EqualFold(encoding, "identity") {
-		return nil, malformed("compressed requests are not supported")
+		return nil, strictjson.Malformed("compressed requests are not supported")
 	}
 	if format == bodyFrames || format == bodyJSONFrames {
 		if err := checkFrames(body, format, limit); err != nil {
@@ -140,11 +141,11 @@ func checkFrames(body []byte, format BodyFormat, limit int) error {
 	counter := jsonCounter{limit: limit}
 	for len(body) > 0 {
 		if len(body) < frameHeaderBytes {
-			return malformed("the body is incomplete")
+			return strictjson.Malformed("the body is incomplete")
 		}
 		end := frameHeaderBytes + int64(binary.BigEndian.Uint32(body[1:]))
 		if end > int64(len(body)) {
-			return malformed("the body is incomplete")
+			return strictjson.Malformed("the body is incomplete")
 		}
 		if format == bodyJSONFrames {
 			counter.beginMessage()

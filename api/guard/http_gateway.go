@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/genproto/googleapis/api/annotations"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/pemba-authz/pemba/api/guard/strictjson"
 	"github.com/pemba-authz/pemba/authz"
 )
 
@@ -101,3 +103,11 @@ func routeOf(m protoreflect.MethodDescriptor) string {
 	}
 	return ""
 }
+
+// GatewayCodec returns a codec for a Gateway, which decodes requests according to policy.
+func (s *Server) GatewayCodec(policy strictjson.FieldPolicy) runtime.Marshaler {
+	return strictjson.GatewayCodec(policy, &s.withIgnoredFields)
+}
+
+// RequestsWithIgnoredFields returns the number of requests in which a GatewayCodec has ignored unknown fields.
+func (s *Server) RequestsWithIgnoredFields() uint64 { return s.withIgnoredFields.Load() }

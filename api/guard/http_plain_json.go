@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/pemba-authz/pemba/api/guard/strictjson"
 )
 
 // enablePlainJSON lets plain JSON requests call the unary methods of a service directly. See plainJSONMethod.
@@ -45,7 +47,7 @@ func (s *Server) plainJSONMethod(r *http.Request) *method {
 	return m
 }
 
-var unaryJSON = strictJSON(protoregistry.GlobalTypes)
+var unaryJSON = strictjson.Codec(protoregistry.GlobalTypes)
 
 // servePlainJSON decodes the request, calls the method directly, and writes its response in the
 // Connect protocol.

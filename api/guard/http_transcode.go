@@ -12,9 +12,8 @@ import (
 
 	"connectrpc.com/connect"
 	"connectrpc.com/vanguard"
-	"google.golang.org/protobuf/encoding/protojson"
-	"google.golang.org/protobuf/proto"
 
+	"github.com/pemba-authz/pemba/api/guard/strictjson"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
@@ -62,7 +61,7 @@ func (s *Server) Transcode(t Transcoding) {
 	}
 
 	translator, err := vanguard.NewTranscoder(services,
-		vanguard.WithCodec(strictJSON),
+		vanguard.WithCodec(strictjson.Codec),
 		vanguard.WithCompression(vanguard.CompressionGzip, nil /* responses are not compressed */, func() connect.Decompressor { return uncompressed{} }),
 		vanguard.WithDefaultServiceOptions(vanguard.WithTargetProtocols(vanguard.ProtocolGRPC), vanguard.WithTargetCodecs(vanguard.CodecProto),
 			vanguard.WithNoTargetCompression()),
@@ -88,24 +87,6 @@ func (s *Server) Transcode(t Transcoding) {
 }
 
 var errQueryParameters = &authz.Error{Reason: apierr.InvalidRequest, Message: "this path takes no query parameters", Fix: "send all fields in the body"}
-
-// strictJSON returns the JSON codec of transcoded services. It rejects unknown fields, because a misspelled
-// field would otherwise be ignored. It writes fields with default values, because scripts look for them.
-func strictJSON(types vanguard.TypeResolver) vanguard.Codec {
-	return jsonCodec{vanguard.JSONCodec{
-		MarshalOptions:   protojson.MarshalOptions{Resolver: types, EmitDefaultValues: true},
-		UnmarshalOptions: protojson.UnmarshalOptions{Resolver: types},
-	}}
-}
-
-// jsonCodec wraps vanguard's JSON codec. It ends each message with a newline, so that responses look right in
-// a terminal, and it rejects certain empty fields (see Unmarshal).
-type jsonCodec struct{ vanguard.JSONCodec }
-
-func (c jsonCodec) MarshalAppend(base []byte, m proto.Message) ([]byte, error) {
-	text, err := c.JSONCodec.MarshalAppend(base, m)
-	return append(text, '\n'), err
-}
 
 // uncompressed is a connect.Decompressor that rejects all input. It disables compressed frames, because
 // vanguard does not limit their decompressed size.
@@ -309,10 +290,10 @@ func (t *translation) explain() *authz.Error {
 	text := t.errorBody.String()
 	match := rejectedParameter.FindStringSubmatch(text)
 	if match == nil {
-		return malformed(cmp.Or(safeErrorText.FindString(text), "it is incomplete or not valid JSON"))
+		return strictjson.Malformed(cmp.Or(safeErrorText.FindString(text), "it is incomplete or not valid JSON"))
 	}
 	if t.rejectedMethod == nil || t.rejectedMethod.requestType == nil {
-		return malformed(fmt.Sprintf("invalid parameter %q", match[1]))
+		return strictjson.Malformed(fmt.Sprintf("invalid parameter %q", match[1]))
 	}
-	return explainParameter(match[1], t.rejectedMethod.requestType.Descriptor())
+	return strictjson.ExplainParameter(match[1], t.rejectedMethod.requestType.Descriptor())
 }

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/internal/telemetry"
@@ -197,5 +198,5 @@ func (o *Observation) fieldsLocked() []slog.Attr {
 // sent in place of a name. The result is a copy, so that a queued span does not keep the request in memory.
 func safeName(name string) string {
 	name, _, _ = strings.Cut(name, ":")
-	return strings.Clone(Truncate(name, MaxQuoted))
+	return strings.Clone(excerpt.Truncate(name, excerpt.MaxQuoted))
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 
 	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	core "github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/proto/apierr"
@@ -74,7 +75,7 @@ func withDetails(st *status.Status, details ...protoadapt.MessageV1) *status.Sta
 	return st
 }
 
-func shorten(s string) string { return guard.Truncate(s, guard.MaxQuoted) }
+func shorten(s string) string { return excerpt.Truncate(s, excerpt.MaxQuoted) }
 
 // invalid returns the error for an invalid field. It does not quote the value, which may be a
 // secret.

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
@@ -68,7 +68,7 @@ func TestErrors_CarryDetails(t *testing.T) {
 	}
 	info := detail[*errdetails.ErrorInfo](st)
 	if info.GetReason() != "INVALID_FIELD" || info.GetDomain() != domain || info.GetMetadata()["resource"] != "r" ||
-		len(info.GetMetadata()["value"]) != guard.MaxQuoted {
+		len(info.GetMetadata()["value"]) != excerpt.MaxQuoted {
 		t.Errorf("got %v, want the reason and a truncated value", info)
 	}
 	if v := detail[*errdetails.BadRequest](st).GetFieldViolations(); len(v) != 1 || v[0].GetField() != "name" {

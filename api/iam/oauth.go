@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	core "github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/proto/apierr"
@@ -96,7 +97,7 @@ func (ic *interceptor) serveToken(w http.ResponseWriter, r *http.Request) {
 			ic.log.Error("request failed", "method", r.URL.Path, "request", call.RequestID, "error", err, "cause", guard.RootCause(err))
 		} else if ic.rejections.Admit() == nil {
 			ic.log.Info("token request rejected", "request", call.RequestID, "address", call.Address,
-				"error", guard.Truncate(err.Error(), maxLogged), "cause", guard.Truncate(guard.RootCause(err).Error(), maxLogged))
+				"error", excerpt.Truncate(err.Error(), maxLogged), "cause", excerpt.Truncate(guard.RootCause(err).Error(), maxLogged))
 		}
 		writeToken(w, e.status, e)
 		return

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -48,7 +49,7 @@ func (b base) itemError(field string, err error) *pembav1.Error {
 	return item
 }
 
-func truncate(s string) string { return guard.Truncate(s, guard.MaxQuoted) }
+func truncate(s string) string { return excerpt.Truncate(s, excerpt.MaxQuoted) }
 
 // invalid returns the error for a field whose value cannot be used. The fix argument tells the client what to
 // do.

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/status"
 
-	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 )
 
@@ -30,7 +30,7 @@ func TestStatus_CarriesTheDetails(t *testing.T) {
 		}
 	}
 	if info.GetReason() != "NO_LEADER" || info.GetDomain() != "pemba.v1" || info.GetMetadata()["node"] != "n1" ||
-		info.GetMetadata()["fix"] != "try again" || len(info.GetMetadata()["value"]) != guard.MaxQuoted {
+		info.GetMetadata()["fix"] != "try again" || len(info.GetMetadata()["value"]) != excerpt.MaxQuoted {
 		t.Errorf("got ErrorInfo %v, want the fix and a truncated value", info)
 	}
 	if v := bad.GetFieldViolations(); len(v) != 1 || v[0].GetField() != "consistency" || v[0].GetDescription() != "no leader: try again" {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
@@ -170,7 +171,7 @@ func messageOf(e *authz.Error) string {
 	message := e.Error()
 	switch e.Reason {
 	case apierr.TenantNotFound:
-		message = fmt.Sprintf("there is no store %q, or the caller may not use it", guard.Truncate(e.Value, guard.MaxQuoted))
+		message = fmt.Sprintf("there is no store %q, or the caller may not use it", excerpt.Truncate(e.Value, excerpt.MaxQuoted))
 	case apierr.UnknownOutcome:
 		message = e.Message + ": read to find out whether it has taken effect"
 	case apierr.SchemaViolation, apierr.InvalidField:
@@ -208,7 +209,7 @@ func invalid(field, value, fix string) *authz.Error {
 		Reason:  apierr.InvalidField,
 		Field:   field,
 		Value:   value,
-		Message: fmt.Sprintf("%s %q is not valid", field, guard.Truncate(value, guard.MaxQuoted)),
+		Message: fmt.Sprintf("%s %q is not valid", field, excerpt.Truncate(value, excerpt.MaxQuoted)),
 		Fix:     fix,
 	}
 }

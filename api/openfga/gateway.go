@@ -14,11 +14,13 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
+	"github.com/pemba-authz/pemba/api/guard/strictjson"
 	"github.com/pemba-authz/pemba/authz"
 )
 
 // fieldPolicy rejects unknown JSON fields in requests that change data, and in the tuples of any request.
-var fieldPolicy = guard.FieldPolicy{
+var fieldPolicy = strictjson.FieldPolicy{
 	IsStrict: func(d protoreflect.MessageDescriptor) bool {
 		name := string(d.Name())
 		return strings.HasPrefix(name, "Write") || name == "CreateStoreRequest" || strings.Contains(name, "TupleKey")
@@ -81,7 +83,7 @@ func fromStatus(err error) (errorCode, string) {
 	default:
 		n = internalError
 	}
-	return n, guard.Truncate(strings.TrimSpace(strings.TrimPrefix(st.Message(), "proto:")), maxGatewayMessage)
+	return n, excerpt.Truncate(strings.TrimSpace(strings.TrimPrefix(st.Message(), "proto:")), maxGatewayMessage)
 }
 
 // WriteError writes e as an HTTP response in OpenFGA's format. It is for requests that are rejected

@@ -11,7 +11,7 @@ import (
 	fga "github.com/openfga/api/proto/openfga/v1"
 	"google.golang.org/protobuf/types/known/structpb"
 
-	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/schema"
@@ -72,9 +72,9 @@ func describeKey(key string) string {
 // type. Otherwise it is a relation of that type.
 func unknownNameMarker(ofType, name string) string {
 	if ofType == "" {
-		return fmt.Sprintf(markNoType, guard.Truncate(name, tuple.MaxTypeLen))
+		return fmt.Sprintf(markNoType, excerpt.Truncate(name, tuple.MaxTypeLen))
 	}
-	return fmt.Sprintf(markNoRelation, ofType, guard.Truncate(name, tuple.MaxTypeLen))
+	return fmt.Sprintf(markNoRelation, ofType, excerpt.Truncate(name, tuple.MaxTypeLen))
 }
 
 // invalidTupleMarkers returns the "Invalid tuple" prefix that OpenFGA would use when rejecting the given

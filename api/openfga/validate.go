@@ -6,7 +6,7 @@ import (
 
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
-	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
@@ -54,7 +54,7 @@ func validate(r validatable) *authz.Error {
 	if last == nil {
 		return nil
 	}
-	field := guard.Truncate(strings.Join(path, "."), 2*guard.MaxQuoted)
+	field := excerpt.Truncate(strings.Join(path, "."), 2*excerpt.MaxQuoted)
 	e := &authz.Error{Reason: apierr.InvalidField, Field: field, Message: field + ": " + last.Reason()}
 	switch {
 	case field == "ContinuationToken":

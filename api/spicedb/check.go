@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/internal/unixnano"
 )
@@ -176,7 +177,7 @@ func (s *permissionServer) pairsOf(
 			errorBytes += proto.Size(e)
 			if errorBytes > maxItemErrorBytes {
 				const shortMessageBytes = 80
-				e.Message = guard.Truncate(e.Message, shortMessageBytes)
+				e.Message = excerpt.Truncate(e.Message, shortMessageBytes)
 				e.Details = nil
 			}
 			m.pair.Response = &v1.CheckBulkPermissionsPair_Error{Error: e}

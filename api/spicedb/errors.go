@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 	"github.com/pemba-authz/pemba/schema"
@@ -276,7 +277,7 @@ func invalidValue(field string, err error) error {
 	if !ok {
 		return err
 	}
-	out := invalid(field+"."+e.Field, fmt.Sprintf("%s %q is not valid", e.Field, guard.Truncate(e.Value, guard.MaxQuoted)), e.Hint)
+	out := invalid(field+"."+e.Field, fmt.Sprintf("%s %q is not valid", e.Field, excerpt.Truncate(e.Value, excerpt.MaxQuoted)), e.Hint)
 	out.Value = e.Value
 	return out
 }

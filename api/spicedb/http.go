@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/strictjson"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
@@ -21,7 +22,7 @@ import (
 func registerHTTP(server *guard.Server, services []string) {
 	// isStream records for each route whether its response is a stream.
 	isStream := map[string]bool{}
-	codec := server.GatewayCodec(guard.FieldPolicy{IsStrict: changesData})
+	codec := server.GatewayCodec(strictjson.FieldPolicy{IsStrict: changesData})
 	server.Gateway(guard.Gateway{
 		Services: services,
 		Patterns: map[string]guard.Auth{"/v1/": guard.AuthKey},

@@ -3,7 +3,7 @@ package spicedb
 import (
 	"fmt"
 
-	"github.com/pemba-authz/pemba/api/guard"
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/apierr"
 )
@@ -24,7 +24,7 @@ func markerOf(e *authz.Error, m errorMapping, metadata map[string]string) string
 	case m == mappingOf(apierr.RelationNotFound):
 		return fmt.Sprintf("relation/permission `%s` not found under definition `%s`", metadata["relation_or_permission_name"], metadata["definition_name"])
 	case m == mappingOf(apierr.TupleAlreadyExists):
-		return fmt.Sprintf("could not CREATE relationship `%s`, as it already existed", guard.Truncate(e.Value, maxErrorText/2))
+		return fmt.Sprintf("could not CREATE relationship `%s`, as it already existed", excerpt.Truncate(e.Value, maxErrorText/2))
 	case metadata["precondition_operation"] != "":
 		// This metadata entry is set only if a precondition in the request has failed.
 		return "unable to satisfy write precondition"

@@ -1,4 +1,4 @@
-package guard
+package strictjson
 
 import (
 	"cmp"
@@ -8,12 +8,14 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/schema"
 )
 
@@ -38,18 +40,15 @@ type FieldPolicy struct {
 }
 
 // GatewayCodec returns a codec for a Gateway. It encodes JSON like grpc-gateway's default codec, and
-// decodes requests according to policy.
-func (s *Server) GatewayCodec(policy FieldPolicy) runtime.Marshaler {
-	return gatewayCodec{JSONPb: &runtime.JSONPb{MarshalOptions: protojson.MarshalOptions{EmitUnpopulated: true}}, server: s, policy: policy}
+// decodes requests according to policy. It increments ignored for each request in which it ignores unknown fields.
+func GatewayCodec(policy FieldPolicy, ignored *atomic.Uint64) runtime.Marshaler {
+	return gatewayCodec{JSONPb: &runtime.JSONPb{MarshalOptions: protojson.MarshalOptions{EmitUnpopulated: true}}, ignored: ignored, policy: policy}
 }
-
-// RequestsWithIgnoredFields returns the number of requests in which a GatewayCodec has ignored unknown fields.
-func (s *Server) RequestsWithIgnoredFields() uint64 { return s.withIgnoredFields.Load() }
 
 type gatewayCodec struct {
 	*runtime.JSONPb
-	server *Server
-	policy FieldPolicy
+	ignored *atomic.Uint64
+	policy  FieldPolicy
 }
 
 // NewDecoder returns a decoder for the requests in r.
@@ -84,7 +83,7 @@ func (c gatewayCodec) decode(text []byte, m proto.Message) error {
 	if err := search.checkMessage(value, m.ProtoReflect().Descriptor(), false); err != nil {
 		return err
 	}
-	c.server.withIgnoredFields.Add(1)
+	c.ignored.Add(1)
 	return nil
 }
 
@@ -156,7 +155,8 @@ func checkEnumValue(name string, field protoreflect.FieldDescriptor, isStrict bo
 	if hint == "" && !isStrict {
 		return nil
 	}
-	return fmt.Errorf("unknown value %q for the field %s: %s", Truncate(name, MaxQuoted), field.Name(), cmp.Or(hint, "use one of "+strings.Join(known, ", ")))
+	return fmt.Errorf("unknown value %q for the field %s: %s",
+		excerpt.Truncate(name, excerpt.MaxQuoted), field.Name(), cmp.Or(hint, "use one of "+strings.Join(known, ", ")))
 }
 
 // checkUnknown returns an error unless it is safe to ignore the unknown field with the given name in a
@@ -177,7 +177,7 @@ func (s fieldSearch) checkUnknown(name string, d protoreflect.MessageDescriptor,
 		s.accepted[fullName] = true
 		return nil
 	}
-	return fmt.Errorf("unknown field %q in %s: %s", Truncate(name, MaxQuoted), d.Name(), fix)
+	return fmt.Errorf("unknown field %q in %s: %s", excerpt.Truncate(name, excerpt.MaxQuoted), d.Name(), fix)
 }
 
 // hintForField suggests a fix for an unknown field that looks misspelled or misplaced, or returns "" if it

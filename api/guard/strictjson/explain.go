@@ -1,4 +1,4 @@
-package guard
+package strictjson
 
 import (
 	"bytes"
@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/pemba-authz/pemba/api/guard/excerpt"
 	"github.com/pemba-authz/pemba/authz"
 )
 
@@ -33,7 +34,7 @@ func explainJSON(text []byte, d protoreflect.MessageDescriptor, cause error) *au
 	}
 	offset, found := offsetOf(text, cause)
 	if !found {
-		return malformed("it is not what the API expects")
+		return Malformed("it is not what the API expects")
 	}
 	leadingSpace := len(text) - len(bytes.TrimLeft(text, jsonSpace))
 	return jsonErrorSite{value: bytes.Trim(text, jsonSpace), offset: offset - leadingSpace}.inMessage(d)
@@ -50,9 +51,9 @@ func syntaxErrorOffset(text []byte) int {
 	return int(syntax.Offset) - 1
 }
 
-// explainParameter returns the error for an unknown or invalid URL parameter in a REST request. The name is a
+// ExplainParameter returns the error for an unknown or invalid URL parameter in a REST request. The name is a
 // field path, such as "filter.name", within the request type d.
-func explainParameter(name string, d protoreflect.MessageDescriptor) *authz.Error {
+func ExplainParameter(name string, d protoreflect.MessageDescriptor) *authz.Error {
 	var field protoreflect.FieldDescriptor
 	for key := range strings.SplitSeq(name, ".") {
 		if d == nil {
@@ -69,7 +70,7 @@ func explainParameter(name string, d protoreflect.MessageDescriptor) *authz.Erro
 
 // jsonError returns the error for a problem in the field with the given path, which may be empty.
 func jsonError(path, problem, fix string) *authz.Error {
-	e := malformed(problem)
+	e := Malformed(problem)
 	e.Field = path
 	e.Fix = cmp.Or(fix, e.Fix)
 	return e
@@ -187,11 +188,11 @@ func (s jsonErrorSite) inMessage(d protoreflect.MessageDescriptor) *authz.Error 
 	}
 	key := keys[len(keys)-1]
 	field := fieldOf(d, key)
-	child.path = strings.TrimPrefix(s.path+"."+Truncate(key, MaxQuoted), ".")
+	child.path = strings.TrimPrefix(s.path+"."+excerpt.Truncate(key, excerpt.MaxQuoted), ".")
 	child.depth++
 	switch {
 	case field == nil:
-		return jsonError(child.path, fmt.Sprintf("unknown field %q in %s", Truncate(key, MaxQuoted), s.name()), adviceForKey(key, d))
+		return jsonError(child.path, fmt.Sprintf("unknown field %q in %s", excerpt.Truncate(key, excerpt.MaxQuoted), s.name()), adviceForKey(key, d))
 	case child.offset < 0:
 		return child.conflict(field, keys[:len(keys)-1])
 	case field.IsList():
@@ -234,7 +235,7 @@ func (s jsonErrorSite) inMap(field protoreflect.FieldDescriptor) *authz.Error {
 	if s.value[0] != '{' || len(keys) == 0 {
 		return s.mismatch(jsonForm{text: "an object"}, `write it as {"KEY": VALUE}`)
 	}
-	child.path = s.path + "." + Truncate(keys[len(keys)-1], MaxQuoted)
+	child.path = s.path + "." + excerpt.Truncate(keys[len(keys)-1], excerpt.MaxQuoted)
 	if child.offset < 0 {
 		return jsonError(child.path, "the key of "+child.name()+" is invalid or appears twice", "")
 	}

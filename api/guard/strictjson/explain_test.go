@@ -1,4 +1,4 @@
-package guard
+package strictjson
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/descriptorpb"
 	"google.golang.org/protobuf/types/known/structpb"
 
@@ -65,7 +66,7 @@ var invalidJSONRequests = []struct {
 // rejectionOf decodes text into a message of the same type as like, and returns the JSON codec's error.
 func rejectionOf(t *testing.T, text string, like proto.Message) *authz.Error {
 	t.Helper()
-	err := unaryJSON.Unmarshal([]byte(text), like.ProtoReflect().New().Interface())
+	err := Codec(protoregistry.GlobalTypes).Unmarshal([]byte(text), like.ProtoReflect().New().Interface())
 	e, ok := errors.AsType[*authz.Error](err)
 	if !ok || e.Reason != apierr.InvalidRequest {
 		t.Fatalf("%s: got %v, want an error with the reason %s", text, err, apierr.InvalidRequest)
@@ -129,7 +130,7 @@ func FuzzJSONError(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, m := range []proto.Message{&pb.CheckRequest{}, &pb.WriteRequest{}, &errdetails.ErrorInfo{}} {
-			err := unaryJSON.Unmarshal([]byte(text), m)
+			err := Codec(protoregistry.GlobalTypes).Unmarshal([]byte(text), m)
 			if err != nil && len(err.Error()) > 4096 {
 				t.Errorf("got an error of %d bytes, want at most 4096", len(err.Error()))
 			}

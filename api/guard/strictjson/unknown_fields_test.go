@@ -1,7 +1,8 @@
-package guard
+package strictjson
 
 import (
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -12,7 +13,7 @@ import (
 // Ignoring a misplaced consistency field could serve stale data. SpiceDB's requests have a consistency field
 // of the same form.
 func TestGatewayCodec_RejectsAMisplacedConsistency(t *testing.T) {
-	codec := new(Server).GatewayCodec(FieldPolicy{IsStrict: func(protoreflect.MessageDescriptor) bool { return false }})
+	codec := GatewayCodec(FieldPolicy{IsStrict: func(protoreflect.MessageDescriptor) bool { return false }}, new(atomic.Uint64))
 	err := codec.NewDecoder(strings.NewReader(`{"latest": {}}`)).Decode(&pembav1.CheckRequest{})
 	if want := `it belongs in "consistency"`; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want an error with %s", err, want)
