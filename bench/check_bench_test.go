@@ -3,13 +3,14 @@ package bench
 import (
 	"testing"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/graph"
 )
 
 // BenchmarkIAM evaluates random checks on the cloud example, both uniformly and with a Zipf distribution. It
 // measures the whole decision, including the resolution of names, and the walk alone.
 func BenchmarkIAM(b *testing.B) {
-	w := newWorld(b, planned(b, Plan{Workload: IAM, Tuples: benchTuples(b)}))
+	w := newWorld(b, planned(b, workload.Plan{Workload: workload.IAM, Tuples: benchTuples(b)}))
 	b.Run("Uniform", func(b *testing.B) { w.benchmark(b, graphQueries(w.draw(ringSize, 0))) })
 	b.Run("Zipf", func(b *testing.B) { w.benchmark(b, graphQueries(w.draw(ringSize, 1.1))) })
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/client"
 	internalpb "github.com/pemba-authz/pemba/proto/pemba/internalapi/v1"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -102,6 +103,6 @@ func (s *faultyServer) load(t testing.TB, op Op, requests int64) Load {
 	t.Cleanup(server.Stop)
 	return Load{
 		Conns: []*grpc.ClientConn{connect(t, listener.Addr().String())}, Op: op, Callers: 1, Requests: requests,
-		Queries: population(t, MinTuples, 1).Queries(1, 0),
+		Queries: population(t, workload.MinTuples, 1).Queries(1, 0),
 	}
 }

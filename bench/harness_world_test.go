@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -22,7 +23,7 @@ func benchTuples(b *testing.B) int {
 		return 1_000_000
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil || n < MinTuples {
+	if err != nil || n < workload.MinTuples {
 		b.Fatalf("PEMBA_BENCH_TUPLES=%s is no number of tuples", text)
 	}
 	return n

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"strings"
 	"sync"
@@ -13,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	internalpb "github.com/pemba-authz/pemba/proto/pemba/internalapi/v1"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/proto/virtualnet"
@@ -23,7 +25,7 @@ func TestMeasure_EveryOperationIsVerified(t *testing.T) {
 	if testing.Short() {
 		rounds = 1
 	}
-	p := population(t, 2*MinTuples, 1)
+	p := population(t, 2*workload.MinTuples, 1)
 	load := Load{Conns: serve(t, p, 0, 2), Callers: 3, Requests: 150, Batch: 7, Queries: p.Queries(1, 0), Verify: 60, Scratch: p.NewScratch("")}
 	load.Merging = merging(t, load.Conns)
 	series, err := Measure(t.Context(), load, Ops, rounds)
@@ -54,7 +56,7 @@ func TestMeasure_EveryOperationIsVerified(t *testing.T) {
 }
 
 func TestMeasure_AMixedLoadIsBrokenDown(t *testing.T) {
-	p := population(t, MinTuples, 1)
+	p := population(t, workload.MinTuples, 1)
 	load := Load{Conns: serve(t, p, 0, 1), Mix: Mix{{Check, 80}, {ListSubjects, 0}, {Write, 20}}, Callers: 2, Requests: 500, Queries: p.Queries(1, 0)}
 	load.Scratch = p.NewScratch("")
 	series, err := Measure(t.Context(), load, []Op{Mixed}, 1)
@@ -87,7 +89,7 @@ func TestMeasure_WrongResultsFailTheRun(t *testing.T) {
 }
 
 func TestLoad_EndsWithTheErrorOfACall(t *testing.T) {
-	p := population(t, MinTuples, 1)
+	p := population(t, workload.MinTuples, 1)
 	conns := serve(t, p, 0, 1)
 	for _, op := range []Op{Check, Batch, Stream, ListObjects, ListSubjects, Write, Mixed} {
 		load := Load{Conns: conns, Op: op, Callers: 4, Requests: 100, Queries: p.Queries(1, 0), Tenant: "nobody", Scratch: p.NewScratch("nobody")}
@@ -214,7 +216,7 @@ func TestLoad_NoticesDuplicatesInAList(t *testing.T) {
 		m := &pb.ListObjectsResponse{}
 		for _, letter := range []byte{'i', 'f', 's', 'n'} {
 			for n := range 2000 {
-				m.Objects = append(m.Objects, &pb.ListedObject{Id: id("o0", letter, n/2), Decision: pb.Decision_DECISION_ALLOWED})
+				m.Objects = append(m.Objects, &pb.ListedObject{Id: fmt.Sprintf("o0-%c%d", letter, n/2), Decision: pb.Decision_DECISION_ALLOWED})
 			}
 		}
 		m.Count = int64(len(m.Objects))
@@ -228,7 +230,7 @@ func TestLoad_NoticesDuplicatesInAList(t *testing.T) {
 }
 
 func TestLoad_WritesLeaveNothingBehind(t *testing.T) {
-	p := population(t, MinTuples, 1)
+	p := population(t, workload.MinTuples, 1)
 	conns := serve(t, p, 0, 1)
 	load := Load{Conns: conns, Op: Write, Callers: 2, Requests: 200, Batch: 3, Queries: p.Queries(1, 0), Scratch: p.NewScratch("")}
 	r, err := load.Run(t.Context())
@@ -257,7 +259,7 @@ func TestLoad_WritesLeaveNothingBehind(t *testing.T) {
 }
 
 func TestEcho_CarriesTheBytesOfACheck(t *testing.T) {
-	p := population(t, MinTuples, 1)
+	p := population(t, workload.MinTuples, 1)
 	conn := serve(t, p, 0, 1)[0]
 	queries := p.Queries(1, 0).Source()
 	var many []Query

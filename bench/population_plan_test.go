@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/oracle"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -16,7 +17,7 @@ import (
 
 type namedPlan struct {
 	name string
-	plan Plan
+	plan workload.Plan
 }
 
 // plans returns the populations to test. A short run has one small population of each workload.
@@ -28,36 +29,36 @@ func plans() []namedPlan {
 }
 
 var smallPlans = []namedPlan{
-	{"IAM", Plan{Workload: IAM, Tuples: 12_345}},
-	{"Smallest", Plan{Workload: Docs, Tuples: MinTuples}},
-	{"SmallestSocial", Plan{Workload: Social, Tuples: MinTuples}},
-	{"SmallestNested", Plan{Workload: Nested, Tuples: MinTuples}},
-	{"SmallestFanout", Plan{Workload: Fanout, Tuples: MinTuples + 3}},
-	{"SmallestTeams", Plan{Workload: Teams, Tuples: MinTuples}},
+	{"IAM", workload.Plan{Workload: workload.IAM, Tuples: 12_345}},
+	{"Smallest", workload.Plan{Workload: workload.Docs, Tuples: workload.MinTuples}},
+	{"SmallestSocial", workload.Plan{Workload: workload.Social, Tuples: workload.MinTuples}},
+	{"SmallestNested", workload.Plan{Workload: workload.Nested, Tuples: workload.MinTuples}},
+	{"SmallestFanout", workload.Plan{Workload: workload.Fanout, Tuples: workload.MinTuples + 3}},
+	{"SmallestTeams", workload.Plan{Workload: workload.Teams, Tuples: workload.MinTuples}},
 }
 
 // furtherPlans are larger, and some have unusual parameters.
 var furtherPlans = []namedPlan{
-	{"Docs", Plan{Workload: Docs, Tuples: 23_456}},
-	{"DocsFlat", Plan{Workload: Docs, Tuples: 10_007, Depth: 1, Allowed: 0.5}},
-	{"DocsDeep", Plan{Workload: Docs, Tuples: 20_000, Parts: 1, Depth: 7, Width: 2, Allowed: 0.6}},
-	{"Social", Plan{Workload: Social, Tuples: 34_567}},
-	{"SocialEven", Plan{Workload: Social, Tuples: 20_001, Skew: 0.1}},
-	{"SocialSkewed", Plan{Workload: Social, Tuples: 20_002, Skew: 0.95, Allowed: 0.7}},
-	{"Nested", Plan{Workload: Nested, Tuples: 45_678, Members: 3000}},
-	{"NestedFlat", Plan{Workload: Nested, Tuples: 20_000, Depth: 1, Allowed: 0.1}},
-	{"NestedWide", Plan{Workload: Nested, Tuples: 20_003, Depth: 3, Width: 100}},
-	{"NestedThin", Plan{Workload: Nested, Tuples: 20_004, Depth: 20, Width: 1}},
-	{"Fanout", Plan{Workload: Fanout, Tuples: 19_999, Allowed: 0.6}},
-	{"Teams", Plan{Workload: Teams, Tuples: 100_001}},
+	{"Docs", workload.Plan{Workload: workload.Docs, Tuples: 23_456}},
+	{"DocsFlat", workload.Plan{Workload: workload.Docs, Tuples: 10_007, Depth: 1, Allowed: 0.5}},
+	{"DocsDeep", workload.Plan{Workload: workload.Docs, Tuples: 20_000, Parts: 1, Depth: 7, Width: 2, Allowed: 0.6}},
+	{"Social", workload.Plan{Workload: workload.Social, Tuples: 34_567}},
+	{"SocialEven", workload.Plan{Workload: workload.Social, Tuples: 20_001, Skew: 0.1}},
+	{"SocialSkewed", workload.Plan{Workload: workload.Social, Tuples: 20_002, Skew: 0.95, Allowed: 0.7}},
+	{"Nested", workload.Plan{Workload: workload.Nested, Tuples: 45_678, Members: 3000}},
+	{"NestedFlat", workload.Plan{Workload: workload.Nested, Tuples: 20_000, Depth: 1, Allowed: 0.1}},
+	{"NestedWide", workload.Plan{Workload: workload.Nested, Tuples: 20_003, Depth: 3, Width: 100}},
+	{"NestedThin", workload.Plan{Workload: workload.Nested, Tuples: 20_004, Depth: 20, Width: 1}},
+	{"Fanout", workload.Plan{Workload: workload.Fanout, Tuples: 19_999, Allowed: 0.6}},
+	{"Teams", workload.Plan{Workload: workload.Teams, Tuples: 100_001}},
 }
 
-func planned(t testing.TB, p Plan) *Population {
+func planned(t testing.TB, p workload.Plan) *Population {
 	t.Helper()
 	if p.Seed == 0 {
 		p.Seed = 11
 	}
-	population, err := p.Population()
+	population, err := NewPopulation(p)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,11 +104,11 @@ func TestPlan_IsDeterministic(t *testing.T) {
 // For every object, tupleSource must return the same tuples as the generator of the whole population.
 func TestPlan_TupleSourceMatchesTheTuples(t *testing.T) {
 	for _, c := range plans() {
-		if c.plan.Workload == IAM {
+		if c.plan.Workload == workload.IAM {
 			continue // its tupleSource reads the generated tuples
 		}
 		p := planned(t, c.plan)
-		tupleSource := p.generator.tupleSource(0)
+		tupleSource := p.generator.TupleSource(0)
 		written := make(map[tuple.Object][]tuple.Tuple)
 		for tup := range p.Tuples() {
 			written[tup.Object] = append(written[tup.Object], tup)
@@ -184,8 +185,8 @@ func TestPlan_TheReferenceAgreesWithTheWalk(t *testing.T) {
 }
 
 func TestPlan_TheReferenceAgreesWithTheWholeWorld(t *testing.T) {
-	for _, workload := range []string{Docs, Social, Nested, Fanout, Teams} {
-		p := planned(t, Plan{Workload: workload, Tuples: MinTuples, Allowed: 0.5})
+	for _, name := range []string{workload.Docs, workload.Social, workload.Nested, workload.Fanout, workload.Teams} {
+		p := planned(t, workload.Plan{Workload: name, Tuples: workload.MinTuples, Allowed: 0.5})
 		r, err := p.reference(0)
 		if err != nil {
 			t.Fatal(err)
@@ -201,7 +202,7 @@ func TestPlan_TheReferenceAgreesWithTheWholeWorld(t *testing.T) {
 				want = pb.Decision_DECISION_ALLOWED
 			}
 			if got := r.decide(&q); got != want {
-				t.Errorf("%s: %s: %s, the whole world says %s", workload, q, got, want)
+				t.Errorf("%s: %s: %s, the whole world says %s", name, q, got, want)
 			}
 		}
 	}
@@ -225,7 +226,7 @@ func TestPlan_QueriesReferToExistingObjects(t *testing.T) {
 			}
 			distinct[q] = true
 			for _, op := range []Op{ListObjects, ListSubjects} {
-				n, id := p.generator.listCandidates(&q, op)
+				n, id := p.listCandidates(&q, op)
 				listed := tuple.Object{Type: q.Object.Type, ID: id(n - 1)}
 				if op == ListSubjects {
 					listed = tuple.Object{Type: q.Subject.Type, ID: id(n - 1)}
@@ -245,66 +246,41 @@ func TestPlan_EveryOperationIsVerified(t *testing.T) {
 	if testing.Short() {
 		t.Skip("loads five further workloads into a node")
 	}
-	for _, workload := range []string{Docs, Social, Nested, Fanout, Teams} {
-		p := planned(t, Plan{Workload: workload, Tuples: 2 * MinTuples})
+	for _, name := range []string{workload.Docs, workload.Social, workload.Nested, workload.Fanout, workload.Teams} {
+		p := planned(t, workload.Plan{Workload: name, Tuples: 2 * workload.MinTuples})
 		load := Load{Conns: serve(t, p, 0, 1), Callers: 2, Requests: 60, Batch: 5, Queries: p.Queries(1, 0), Verify: 40, Scratch: p.NewScratch("")}
 		series, err := Measure(t.Context(), load, []Op{Check, Batch, ListObjects, ListSubjects, Write}, 1)
 		if err != nil {
-			t.Fatal(workload, err)
+			t.Fatal(name, err)
 		}
 		for _, s := range series {
 			// The count can be this low if one caller makes nearly all requests.
 			if s.Op != Write && s.Verified < 10 {
-				t.Errorf("%s, %s: %d answers verified", workload, s.Op, s.Verified)
+				t.Errorf("%s, %s: %d answers verified", name, s.Op, s.Verified)
 			}
 		}
 	}
 }
 
 func TestPlan_RejectsWhatAWorkloadDoesNotHave(t *testing.T) {
-	for _, p := range []Plan{
+	for _, p := range []workload.Plan{
 		{Workload: "files", Tuples: 5000},
-		{Tuples: MinTuples - 1},
+		{Tuples: workload.MinTuples - 1},
 		{Tuples: 5000, Parts: 10},
-		{Workload: Docs, Tuples: 5000, Parts: 10},
-		{Workload: Docs, Tuples: 5000, Depth: -1},
-		{Workload: Docs, Tuples: 5000, Depth: 31},
-		{Workload: Docs, Tuples: 5000, Skew: 0.5},
-		{Workload: Docs, Tuples: 5000, Allowed: 1},
-		{Workload: IAM, Tuples: 5000, Allowed: 0.5},
-		{Workload: IAM, Tuples: 5000, Depth: 3},
-		{Workload: Social, Tuples: 5000, Skew: 1.1},
-		{Workload: Social, Tuples: 5000, Skew: math.NaN()},
-		{Workload: Social, Tuples: 5000, Parts: 1},
-		{Workload: Nested, Tuples: 5000, Members: 6000},
+		{Workload: workload.Docs, Tuples: 5000, Parts: 10},
+		{Workload: workload.Docs, Tuples: 5000, Depth: -1},
+		{Workload: workload.Docs, Tuples: 5000, Depth: 31},
+		{Workload: workload.Docs, Tuples: 5000, Skew: 0.5},
+		{Workload: workload.Docs, Tuples: 5000, Allowed: 1},
+		{Workload: workload.IAM, Tuples: 5000, Allowed: 0.5},
+		{Workload: workload.IAM, Tuples: 5000, Depth: 3},
+		{Workload: workload.Social, Tuples: 5000, Skew: 1.1},
+		{Workload: workload.Social, Tuples: 5000, Skew: math.NaN()},
+		{Workload: workload.Social, Tuples: 5000, Parts: 1},
+		{Workload: workload.Nested, Tuples: 5000, Members: 6000},
 	} {
-		if _, err := p.Population(); err == nil {
+		if _, err := NewPopulation(p); err == nil {
 			t.Errorf("%+v makes a population", p)
-		}
-	}
-}
-
-func TestGroupTree_EveryGroupHasOneParent(t *testing.T) {
-	widened := newGroupTree(3, 1, 9)
-	widened.widen(8)
-	for _, l := range []groupTree{newGroupTree(1, 5, 10), newGroupTree(4, 3, 100), newGroupTree(10, 2, 37), newGroupTree(5, 1, 9), widened} {
-		held := make([]int, l.groups)
-		for g := range l.groups {
-			empty := true
-			l.eachSubgroup(g, func(g int) { held[g]++; empty = false })
-			level, n := l.locate(g)
-			if l.starts[level]+n != g || empty != (level == l.lastLevel()) {
-				t.Errorf("%v: group %d is the %d of level %d", l.sizes, g, n, level)
-			}
-			d := newAttributeRand(1, g)
-			if leaf := l.leafBelow(g, &d); leaf < 0 || leaf >= l.leaves() {
-				t.Errorf("%v: leaf %d below group %d", l.sizes, leaf, g)
-			}
-		}
-		for g, n := range held {
-			if want := min(g, 1); n != want {
-				t.Errorf("%v: group %d is in %d groups", l.sizes, g, n)
-			}
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -54,7 +55,7 @@ func memory(t testing.TB, source string, tuples iter.Seq[tuple.Tuple]) (*graph.G
 
 func cloudSchema(t testing.TB) string {
 	t.Helper()
-	source, err := Schema()
+	source, err := workload.Schema()
 	if err != nil {
 		t.Fatal(err)
 	}

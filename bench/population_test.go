@@ -6,12 +6,13 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 func population(t testing.TB, n int, seed uint64) *Population {
 	t.Helper()
-	p, err := Plan{Workload: IAM, Tuples: n, Seed: seed}.Population()
+	p, err := NewPopulation(workload.Plan{Workload: workload.IAM, Tuples: n, Seed: seed})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,7 +20,7 @@ func population(t testing.TB, n int, seed uint64) *Population {
 }
 
 func TestPopulation_HasExactlyItsSizeInDistinctTuples(t *testing.T) {
-	for _, n := range []int{MinTuples, 4321, 30_001, 100_000} {
+	for _, n := range []int{workload.MinTuples, 4321, 30_001, 100_000} {
 		keys := make(map[tuple.Key]bool)
 		p := population(t, n, 1)
 		for tup := range p.Tuples() {
@@ -30,9 +31,6 @@ func TestPopulation_HasExactlyItsSizeInDistinctTuples(t *testing.T) {
 		}
 		if len(keys) != n {
 			t.Errorf("a population of %d has %d distinct tuples", n, len(keys))
-		}
-		if got := p.generator.(*iam).orgs[p.Organizations()-1].instances; got == 0 {
-			t.Errorf("a population of %d has an organization without instances", n)
 		}
 	}
 }
@@ -61,10 +59,11 @@ func TestPopulation_StopsWhenTheConsumerStops(t *testing.T) {
 }
 
 func TestQueries_YieldEachQueryOnce(t *testing.T) {
-	order := newPermutation(10_007, 3)
-	seen := make([]bool, order.size)
-	for n := range order.size {
-		if at := order.apply(n); seen[at] {
+	const size = 10_007
+	order := workload.NewPermutation(size, 3)
+	seen := make([]bool, size)
+	for n := range uint64(size) {
+		if at := order.Apply(n); seen[at] {
 			t.Fatalf("%d comes twice", at)
 		} else {
 			seen[at] = true

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/test/harness"
 )
@@ -53,8 +54,8 @@ func (s meteredStream) RecvMsg(m any) error {
 
 func TestDraw_MeetsTheShareAndCostsNoMoreThanTheRun(t *testing.T) {
 	// Some lists are complete and some are too long, so that their pairs need checks.
-	for _, workload := range []string{Docs, Social, Nested} {
-		p, err := Plan{Workload: workload, Tuples: 10_000, Seed: 1}.Population()
+	for _, name := range []string{workload.Docs, workload.Social, workload.Nested} {
+		p, err := NewPopulation(workload.Plan{Workload: name, Tuples: 10_000, Seed: 1})
 		harness.NoError(t, err)
 		conn := serve(t, p, 0, 1)[0]
 		q := p.Queries(1, 0).Source().Next()
@@ -67,7 +68,7 @@ func TestDraw_MeetsTheShareAndCostsNoMoreThanTheRun(t *testing.T) {
 			// The time budget is used up immediately, so only the first read may exceed the minimum budget.
 			{time: time.Nanosecond, maxCost: minDrawn + minSample + 200},
 		} {
-			t.Run(fmt.Sprint(workload, run), func(t *testing.T) {
+			t.Run(fmt.Sprint(name, run), func(t *testing.T) {
 				metered := &meteredConn{ClientConn: conn}
 				d := Draw{Conn: metered, Type: q.Object.Type, Permission: q.Permission, Allowed: 0.4, Seed: 1, Checks: run.checks, Time: run.time}
 				lines, _, err := d.Lines(t.Context())
@@ -92,7 +93,7 @@ func TestDraw_MeetsTheShareAndCostsNoMoreThanTheRun(t *testing.T) {
 }
 
 func TestDraw_ReadsAllTuplesOrSaysHowMany(t *testing.T) {
-	p := planned(t, Plan{Workload: Docs, Tuples: 5000})
+	p := planned(t, workload.Plan{Workload: workload.Docs, Tuples: 5000})
 	q := p.Queries(1, 0).Source().Next()
 	all := map[string]bool{}
 	for stored := range p.Tuples() {

@@ -3,6 +3,8 @@ package bench
 import (
 	"math/rand/v2"
 	"sync/atomic"
+
+	"github.com/pemba-authz/pemba/bench/workload"
 )
 
 // Queries is a sequence of queries. It holds either the queries about a population, in random order, or
@@ -19,7 +21,7 @@ type Queries struct {
 	total      uint64
 	seed       uint64
 	skew       float64 // zero for a uniform distribution
-	order      permutation
+	order      workload.Permutation
 	next       atomic.Uint64 // the position of the next query in a uniform distribution
 	sources    atomic.Uint64 // the number of sources created so far
 	// keep is the function given to Filter, if any.
@@ -29,8 +31,8 @@ type Queries struct {
 // Queries returns the queries about p in an order that depends on seed. skew is the exponent of a
 // Zipf distribution and must be greater than 1, or zero for a uniform distribution.
 func (p *Population) Queries(seed uint64, skew float64) *Queries {
-	q := &Queries{population: p, total: p.generator.total(), seed: seed, skew: skew}
-	q.order = newPermutation(q.total, seed)
+	q := &Queries{population: p, total: p.generator.Total(), seed: seed, skew: skew}
+	q.order = workload.NewPermutation(q.total, seed)
 	return q
 }
 
@@ -85,5 +87,6 @@ func (s *Source) draw() Query {
 	if s.traffic != nil {
 		return s.traffic.queries[index]
 	}
-	return s.population.generator.query(s.order.apply(index))
+	q := s.population.generator.Query(s.order.Apply(index))
+	return Query{Object: q.Object, Permission: q.Permission, Subject: q.Subject, part: q.Part}
 }

@@ -5,6 +5,7 @@ import (
 	"runtime/debug"
 	"time"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/internal/system/proc"
 )
 
@@ -22,8 +23,8 @@ type Report struct {
 	Commit  string  `json:"commit"`
 	Machine Machine `json:"machine"`
 	// Server describes how the server was run.
-	Server     string `json:"server"`
-	Population Plan   `json:"population,omitzero"`
+	Server     string        `json:"server"`
+	Population workload.Plan `json:"population,omitzero"`
 	// Order is the seed that determines the order of the queries.
 	Order uint64 `json:"query_seed"`
 	// Skew is the exponent of the queries' Zipf distribution, or zero if they are uniform.

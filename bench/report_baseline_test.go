@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/bench/workload"
 )
 
 // reportWith returns a report with a round for each value, which set puts into a result.
@@ -99,7 +101,7 @@ func TestCompare_RarelyRaisesAFalseAlarmAndFindsARegression(t *testing.T) {
 }
 
 func TestDifferences_NamesEachChangedCondition(t *testing.T) {
-	before := &Report{Consistency: "any", Population: Plan{Workload: Docs, Tuples: 1000, Seed: 1, Depth: 4}}
+	before := &Report{Consistency: "any", Population: workload.Plan{Workload: workload.Docs, Tuples: 1000, Seed: 1, Depth: 4}}
 	after := &Report{Consistency: "latest", Traffic: &Traffic{}, Queries: "2 checks"}
 	want := []string{"data: workload docs with 1000 tuples (seed 1, depth 4), now your own, with 2 checks", "consistency: any, now latest"}
 	if diff := cmp.Diff(want, after.Differences(before)); diff != "" {

@@ -35,7 +35,7 @@ func (l *listing) begin(q Query, tally *stats) int {
 	if slot < 0 {
 		return slot
 	}
-	count, id := l.population.generator.listCandidates(&l.query, l.op)
+	count, id := l.population.listCandidates(&l.query, l.op)
 	l.watched = make(map[string]int, tally.sample.size)
 	for range tally.sample.size {
 		l.watched[id(l.random.IntN(count))] = 0

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -60,7 +61,7 @@ func (w *walker) Write(touch, remove []tuple.Tuple) func(context.Context) error 
 }
 
 func walkerLoad(t testing.TB) (Load, *walker) {
-	p := planned(t, Plan{Workload: Docs, Tuples: 3000})
+	p := planned(t, workload.Plan{Workload: workload.Docs, Tuples: 3000})
 	source, _ := p.Schema()
 	g, view := memory(t, source, p.Tuples())
 	w := &walker{Graph: g, view: view, stored: make(map[tuple.Tuple]bool)}

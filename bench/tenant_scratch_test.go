@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/test/harness"
 )
@@ -32,7 +33,7 @@ func (canceledConn) Invoke(context.Context, string, any, any, ...grpc.CallOption
 }
 
 func TestScratch_CleanUpCoversALateWriteAndSparesOtherRuns(t *testing.T) {
-	p := population(t, MinTuples, 1)
+	p := population(t, workload.MinTuples, 1)
 	conns := serve(t, p, 0, 1)
 	other := Load{Conns: conns, Op: Write, Callers: 1, Requests: 3, Queries: p.Queries(1, 0), Scratch: p.NewScratch("")}
 	harness.Must(other.Run(t.Context()))

@@ -78,7 +78,7 @@ func (p *Population) reference(part int) (*reference, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &reference{tuples: p.generator.tupleSource(part), leaf: make(map[string]bool)}
+	r := &reference{tuples: p.generator.TupleSource(part), leaf: make(map[string]bool)}
 	for _, d := range schema.Definitions {
 		r.leaf[d.Name] = len(d.Relations) == 0
 	}

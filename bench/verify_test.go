@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/oracle"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -17,7 +18,7 @@ func TestReference_AgreesWithTheWholeWorld(t *testing.T) {
 	if testing.Short() {
 		t.Skip("solves a whole population for each question")
 	}
-	p := population(t, MinTuples, 3)
+	p := population(t, workload.MinTuples, 3)
 	r, err := p.reference(0)
 	if err != nil {
 		t.Fatal(err)
@@ -44,7 +45,7 @@ func TestReference_AgreesWithTheWholeWorld(t *testing.T) {
 }
 
 func TestVerify_NamesEachWrongResult(t *testing.T) {
-	p := population(t, 2*MinTuples, 1)
+	p := population(t, 2*workload.MinTuples, 1)
 	queries := p.Queries(1, 0).Source()
 	var observations []Observation
 	for range 50 {

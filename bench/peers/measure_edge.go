@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/results"
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system/proc"
 	"github.com/pemba-authz/pemba/tuple"
@@ -23,7 +24,7 @@ const (
 // measureEdge starts a node and an edge that follows it. It measures the edge's startup time and memory, the
 // check throughput of both, and the replication delay of writes.
 func measureEdge(ctx context.Context, p *publisher, section *results.Section) (err error) {
-	population, err := bench.Plan{Workload: bench.Docs, Tuples: p.setting.peerTuples, Seed: 1}.Population()
+	population, err := bench.NewPopulation(workload.Plan{Workload: workload.Docs, Tuples: p.setting.peerTuples, Seed: 1})
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/results"
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/internal/numfmt"
 	"github.com/pemba-authz/pemba/internal/system/proc"
 )
@@ -46,7 +47,7 @@ func measureScales(ctx context.Context, p *publisher, s *results.Section) error 
 // measureScale imports a population into a new node, restarts the node, and measures its checks.
 func measureScale(ctx context.Context, binary string, s setting, tuples int) (scalePoint, error) {
 	measured := scalePoint{tuples: float64(tuples)}
-	population, err := bench.Plan{Tuples: tuples, Seed: 1}.Population()
+	population, err := bench.NewPopulation(workload.Plan{Tuples: tuples, Seed: 1})
 	if err != nil {
 		return measured, err
 	}

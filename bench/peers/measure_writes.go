@@ -11,6 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/bench/results"
+	"github.com/pemba-authz/pemba/bench/workload"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -19,7 +20,7 @@ var etcdCallers = []int{1, 16, 256}
 
 // measureEtcd compares the durable writes of pemba and etcd, on one node and on three.
 func measureEtcd(ctx context.Context, p *publisher, s *results.Section) error {
-	population, err := bench.Plan{Workload: bench.Docs, Tuples: bench.MinTuples, Seed: 1}.Population()
+	population, err := bench.NewPopulation(workload.Plan{Workload: workload.Docs, Tuples: workload.MinTuples, Seed: 1})
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/workload"
 )
 
 // report holds the results of a run and its conditions.
@@ -17,7 +18,7 @@ type report struct {
 	Time        time.Time     `json:"time"`
 	Commit      string        `json:"commit"`
 	Machine     bench.Machine `json:"machine"`
-	Population  bench.Plan    `json:"population"`
+	Population  workload.Plan `json:"population"`
 	Consistency consistency   `json:"consistency"`
 	Connections int           `json:"connections"`
 	// Seconds is the duration of one run.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/workload"
 )
 
 // slowBackend denies every check after a delay. It implements only what a meter needs for checks.
@@ -30,7 +31,7 @@ func (s slowBackend) Check(bench.Query) func(context.Context) (bool, error) {
 }
 
 func TestMeter_BoundsTheTimeOfASlowSystem(t *testing.T) {
-	population, err := bench.Plan{Workload: bench.Docs, Tuples: bench.MinTuples}.Population()
+	population, err := bench.NewPopulation(workload.Plan{Workload: workload.Docs, Tuples: workload.MinTuples})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,8 +93,8 @@ func (r recordingBackend) Check(q bench.Query) func(context.Context) (bool, erro
 }
 
 func TestMeter_NeverWarmsUpWithTheUniqueChecks(t *testing.T) {
-	for _, workload := range bench.Workloads {
-		population, err := bench.Plan{Workload: workload, Tuples: bench.MinTuples}.Population()
+	for _, workloadName := range workload.Names {
+		population, err := bench.NewPopulation(workload.Plan{Workload: workloadName, Tuples: workload.MinTuples})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -120,7 +121,7 @@ func TestMeter_NeverWarmsUpWithTheUniqueChecks(t *testing.T) {
 				t.Fatal(err)
 			}
 			if measured == 0 || repeated > 0 {
-				t.Errorf("%s: got %d checks after one minute, %d of them from the warm-up; want only new checks", workload, measured, repeated)
+				t.Errorf("%s: got %d checks after one minute, %d of them from the warm-up; want only new checks", workloadName, measured, repeated)
 			}
 		})
 	}

@@ -37,6 +37,7 @@ var plan = []row{
 	{"cmd/pemba/internal/iamcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd/pemba/internal/benchcmd", 9, []string{everything, "cmd/pemba/internal/cli", "cmd/pemba/internal/trial"}},
 	{"cmd", 9, []string{everything}},
+	{"bench/workload", 9, []string{"examples", "schema", "tuple"}},
 	{"bench", 9, []string{everything, "graph/oracle"}}, // benchmarks verify their results with the oracle
 	{"examples", 9, []string{everything}},
 	{"deploy/test", testLayer, []string{"proto"}},

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/workload"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/system"
 )
@@ -44,7 +45,7 @@ type benchOptions struct {
 	// connectionFlags holds the connection flags of the command line, quoted for a shell.
 	connectionFlags []string
 
-	plan     bench.Plan
+	plan     workload.Plan
 	order    uint64
 	dist     string
 	zipf     float64

@@ -5,12 +5,12 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/workload"
 )
 
 // addPlanFlags adds the flags that set the size and the shape of the generated data.
-func addPlanFlags(f *pflag.FlagSet, p *bench.Plan) {
-	f.StringVar(&p.Workload, "workload", bench.IAM, "kind of generated data: "+strings.Join(bench.Workloads, ", "))
+func addPlanFlags(f *pflag.FlagSet, p *workload.Plan) {
+	f.StringVar(&p.Workload, "workload", workload.IAM, "kind of generated data: "+strings.Join(workload.Names, ", "))
 	f.IntVar(&p.Tuples, "tuples", 100_000, "number of generated tuples")
 	f.Uint64Var(&p.Seed, "seed", 1, "seed of the generated tuples")
 	f.IntVar(&p.Parts, "organizations", 0, "iam, docs: number of organizations or companies; fewer make longer lists; 0 = one per 10,000 tuples")

@@ -83,7 +83,7 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	// Collect garbage rarely, so that the load generator's own collector does not distort the results.
 	gc.Tune(gc.MemoryLimit())
 	if !o.usesExistingData() {
-		run.population, err = o.plan.Population()
+		run.population, err = bench.NewPopulation(o.plan)
 		if err != nil {
 			return fmt.Errorf("plan the population: %w", err)
 		}

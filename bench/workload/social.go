@@ -1,4 +1,4 @@
-package bench
+package workload
 
 import (
 	"math"
@@ -91,7 +91,7 @@ func newSocial(p Plan) *social {
 	return s
 }
 
-func (s *social) schema() (string, error) { return socialSchema, nil }
+func (s *social) Schema() (string, error) { return socialSchema, nil }
 
 func (s *social) object(typ string, letter byte, n int) tuple.Object {
 	return tuple.Object{Type: typ, ID: id("n0", letter, n)}
@@ -104,17 +104,17 @@ func (s *social) user(n int) tuple.Subject {
 // An audience lists a community's users in a random order. Each profile or circle has its own audience, and
 // takes its followers or members from the front of the list.
 type audience struct {
-	order     permutation
+	order     Permutation
 	community int
 }
 
 func (s *social) audience(letter byte, n int) audience {
 	d := newAttributeRand(s.seed, int(letter), n)
-	return audience{newPermutation(uint64(s.users/communities), d.next()), n % communities}
+	return audience{NewPermutation(uint64(s.users/communities), d.next()), n % communities}
 }
 
 // user returns the number of the i-th user in the audience.
-func (a *audience) user(i int) int { return int(a.order.apply(uint64(i)))*communities + a.community }
+func (a *audience) user(i int) int { return int(a.order.Apply(uint64(i)))*communities + a.community }
 
 func (s *social) follower(profile, i int) int {
 	c := s.audience('r', profile)
@@ -212,11 +212,11 @@ func (s *social) post(n int) []tuple.Tuple {
 	return tuples
 }
 
-func (s *social) tuples(yield func(tuple.Tuple) bool) {
+func (s *social) Tuples(yield func(tuple.Tuple) bool) {
 	_ = yieldObjects(s.circles, s.circle, yield) && yieldObjects(s.users, s.profile, yield) && yieldObjects(s.posts, s.post, yield)
 }
 
-func (s *social) tupleSource(int) func(tuple.Object) []tuple.Tuple {
+func (s *social) TupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return cacheTuples(func(o tuple.Object) []tuple.Tuple {
 		_, letter, n, ok := parseID(o.ID)
 		if !ok {
@@ -234,7 +234,7 @@ func (s *social) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	})
 }
 
-func (s *social) scratch(object, subject string) tuple.Tuple {
+func (s *social) Scratch(object, subject string) tuple.Tuple {
 	return tuple.Tuple{
 		Object:   tuple.Object{Type: "post", ID: object},
 		Relation: "tagged",

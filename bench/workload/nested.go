@@ -1,4 +1,4 @@
-package bench
+package workload
 
 import (
 	"strconv"
@@ -57,7 +57,7 @@ func newNested(p Plan) *nested {
 	return ns
 }
 
-func (ns *nested) schema() (string, error) { return nestedSchema, nil }
+func (ns *nested) Schema() (string, error) { return nestedSchema, nil }
 
 func (ns *nested) object(tree int, typ string, letter byte, n int) tuple.Object {
 	return tuple.Object{Type: typ, ID: id("t"+strconv.Itoa(tree), letter, n)}
@@ -132,7 +132,7 @@ func (ns *nested) document(n int) []tuple.Tuple {
 	return tuples
 }
 
-func (ns *nested) tuples(yield func(tuple.Tuple) bool) {
+func (ns *nested) Tuples(yield func(tuple.Tuple) bool) {
 	for t := range ns.trees {
 		if !yieldObjects(ns.groups.groups, func(g int) []tuple.Tuple { return ns.group(t, g) }, yield) {
 			return
@@ -141,11 +141,11 @@ func (ns *nested) tuples(yield func(tuple.Tuple) bool) {
 	yieldObjects(ns.documents, ns.document, yield)
 }
 
-func (ns *nested) total() uint64 { return uint64(ns.documents) * uint64(ns.users) * 2 }
+func (ns *nested) Total() uint64 { return uint64(ns.documents) * uint64(ns.users) * 2 }
 
-// query returns the n-th query. Its user either belongs to the group that can view the document, or comes
+// Query returns the n-th query. Its user either belongs to the group that can view the document, or comes
 // from another tree. Allowed and denied users have the same number of group memberships.
-func (ns *nested) query(n uint64) Query {
+func (ns *nested) Query(n uint64) Query {
 	d := newAttributeRand(ns.seed, int(n))
 	document := d.intN(ns.documents)
 	tree, group, _ := ns.sharedWith(document)
@@ -162,10 +162,10 @@ func (ns *nested) query(n uint64) Query {
 	return q
 }
 
-// listCandidates implements generator. For ListObjects, every document is a candidate, because documents are
+// ListCandidates implements Generator. For ListObjects, every document is a candidate, because documents are
 // not numbered per tree.
-func (ns *nested) listCandidates(q *Query, op Op) (int, func(int) string) {
-	if op == ListObjects {
+func (ns *nested) ListCandidates(q *Query, ofObjects bool) (int, func(int) string) {
+	if ofObjects {
 		return ns.documents, func(i int) string {
 			tree, _, _ := ns.sharedWith(i)
 			return ns.object(tree, "document", 'd', i).ID
@@ -175,7 +175,7 @@ func (ns *nested) listCandidates(q *Query, op Op) (int, func(int) string) {
 	return ns.users, func(i int) string { return ns.user(tree, i).ID }
 }
 
-func (ns *nested) tupleSource(int) func(tuple.Object) []tuple.Tuple {
+func (ns *nested) TupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return cacheTuples(func(o tuple.Object) []tuple.Tuple {
 		tree, letter, n, ok := parseID(o.ID)
 		if !ok || tree >= ns.trees {
@@ -191,7 +191,7 @@ func (ns *nested) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	})
 }
 
-func (ns *nested) scratch(object, subject string) tuple.Tuple {
+func (ns *nested) Scratch(object, subject string) tuple.Tuple {
 	return tuple.Tuple{
 		Object:   tuple.Object{Type: "document", ID: object},
 		Relation: "viewer",

@@ -1,4 +1,4 @@
-package bench
+package workload
 
 import (
 	"strconv"
@@ -126,7 +126,7 @@ func (ds *docs) planDocuments(i, budget int) {
 	c.documents, c.lastDocumentTuples = fillBudget(budget, func(d int) int { return len(ds.untruncatedTuples(i, d)) })
 }
 
-func (ds *docs) schema() (string, error) { return docsSchema, nil }
+func (ds *docs) Schema() (string, error) { return docsSchema, nil }
 
 func (ds *docs) id(c int, letter byte, n int) string { return id("c"+strconv.Itoa(c), letter, n) }
 
@@ -293,7 +293,7 @@ func (ds *docs) document(c, n int) []tuple.Tuple {
 	return tuples
 }
 
-func (ds *docs) tuples(yield func(tuple.Tuple) bool) {
+func (ds *docs) Tuples(yield func(tuple.Tuple) bool) {
 	for c := range ds.companies {
 		company := &ds.companies[c]
 		if !yieldObjects(company.groups.groups, func(g int) []tuple.Tuple { return ds.group(c, g) }, yield) ||
@@ -304,7 +304,7 @@ func (ds *docs) tuples(yield func(tuple.Tuple) bool) {
 	}
 }
 
-func (ds *docs) tupleSource(int) func(tuple.Object) []tuple.Tuple {
+func (ds *docs) TupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return func(o tuple.Object) []tuple.Tuple {
 		c, letter, n, ok := parseID(o.ID)
 		if !ok || c >= len(ds.companies) {
@@ -322,7 +322,7 @@ func (ds *docs) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	}
 }
 
-func (ds *docs) scratch(object, subject string) tuple.Tuple {
+func (ds *docs) Scratch(object, subject string) tuple.Tuple {
 	return tuple.Tuple{
 		Object:   tuple.Object{Type: "document", ID: object},
 		Relation: "viewer",

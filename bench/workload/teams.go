@@ -1,4 +1,4 @@
-package bench
+package workload
 
 import (
 	"strconv"
@@ -66,7 +66,7 @@ func newTeams(p Plan) *teams {
 	return t
 }
 
-func (t *teams) schema() (string, error) { return teamsSchema, nil }
+func (t *teams) Schema() (string, error) { return teamsSchema, nil }
 
 func (t *teams) object(company int, typ string, n int) tuple.Object {
 	return tuple.Object{Type: typ, ID: id("c"+strconv.Itoa(company), typ[0], n)}
@@ -119,7 +119,7 @@ func (t *teams) document(n int) []tuple.Tuple {
 	return tuples.tuples
 }
 
-func (t *teams) tuples(yield func(tuple.Tuple) bool) {
+func (t *teams) Tuples(yield func(tuple.Tuple) bool) {
 	for c := range t.companies {
 		if !yieldObjects(t.groups, func(g int) []tuple.Tuple { return t.group(c, g) }, yield) {
 			return
@@ -128,11 +128,11 @@ func (t *teams) tuples(yield func(tuple.Tuple) bool) {
 	yieldObjects(t.documents, t.document, yield)
 }
 
-func (t *teams) total() uint64 { return uint64(t.documents) * uint64(t.users) * 2 }
+func (t *teams) Total() uint64 { return uint64(t.documents) * uint64(t.users) * 2 }
 
-// query returns the n-th query. Its user either belongs to a group that the document is shared with, or comes
+// Query returns the n-th query. Its user either belongs to a group that the document is shared with, or comes
 // from another company.
-func (t *teams) query(n uint64) Query {
+func (t *teams) Query(n uint64) Query {
 	d := newAttributeRand(t.seed, int(n))
 	document := d.intN(t.documents)
 	company, viewer, groups := t.sharedWith(document)
@@ -154,10 +154,10 @@ func (t *teams) query(n uint64) Query {
 	return q
 }
 
-// listCandidates implements generator. For ListObjects, every document is a candidate, because documents are
+// ListCandidates implements Generator. For ListObjects, every document is a candidate, because documents are
 // not numbered per company.
-func (t *teams) listCandidates(q *Query, op Op) (int, func(int) string) {
-	if op == ListObjects {
+func (t *teams) ListCandidates(q *Query, ofObjects bool) (int, func(int) string) {
+	if ofObjects {
 		return t.documents, func(i int) string {
 			company, _, _ := t.sharedWith(i)
 			return t.object(company, "document", i).ID
@@ -167,7 +167,7 @@ func (t *teams) listCandidates(q *Query, op Op) (int, func(int) string) {
 	return t.users, func(i int) string { return t.object(company, "user", i).ID }
 }
 
-func (t *teams) tupleSource(int) func(tuple.Object) []tuple.Tuple {
+func (t *teams) TupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return cacheTuples(func(o tuple.Object) []tuple.Tuple {
 		company, letter, n, ok := parseID(o.ID)
 		switch {
@@ -182,6 +182,6 @@ func (t *teams) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	})
 }
 
-func (t *teams) scratch(object, subject string) tuple.Tuple {
+func (t *teams) Scratch(object, subject string) tuple.Tuple {
 	return tuple.Tuple{Object: tuple.Object{Type: "document", ID: object}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: subject}}
 }

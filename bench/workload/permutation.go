@@ -1,26 +1,27 @@
-package bench
+package workload
 
 import "math/bits"
 
-// A permutation is a pseudo-random permutation of [0, size) that needs no table. It is a Feistel
+// A Permutation is a pseudo-random permutation of [0, size) that needs no table. It is a Feistel
 // network over an even number of bits, which is applied repeatedly until the result is below size.
-type permutation struct {
+type Permutation struct {
 	size, mask uint64
 	halfBits   uint
 	keys       [4]uint64
 }
 
-func newPermutation(size, seed uint64) permutation {
+// NewPermutation returns the permutation of [0, size) that seed selects.
+func NewPermutation(size, seed uint64) Permutation {
 	half := uint(bits.Len64(size)+1) / 2
-	p := permutation{size: size, halfBits: half, mask: 1<<half - 1}
+	p := Permutation{size: size, halfBits: half, mask: 1<<half - 1}
 	for i := range p.keys {
 		p.keys[i] = mix(seed + uint64(i) + 1)
 	}
 	return p
 }
 
-// apply returns the value that the permutation maps n to. n must be less than p.size.
-func (p *permutation) apply(n uint64) uint64 {
+// Apply returns the value that the permutation maps n to. n must be less than the permutation's size.
+func (p *Permutation) Apply(n uint64) uint64 {
 	for {
 		left, right := n>>p.halfBits, n&p.mask
 		for _, k := range p.keys {

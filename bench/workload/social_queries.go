@@ -1,11 +1,11 @@
-package bench
+package workload
 
-// total returns the number of possible queries: users times posts times two permissions.
-func (s *social) total() uint64 { return uint64(s.users) * uint64(s.posts) * 2 }
+// Total returns the number of possible queries: users times posts times two permissions.
+func (s *social) Total() uint64 { return uint64(s.users) * uint64(s.posts) * 2 }
 
-// query returns a query about a post and a user. The user either has been granted access or
+// Query returns a query about a post and a user. The user either has been granted access or
 // belongs to another community.
-func (s *social) query(n uint64) Query {
+func (s *social) Query(n uint64) Query {
 	d := newAttributeRand(s.seed, int(n))
 	post := d.intN(s.posts)
 	permission := "view"
@@ -35,8 +35,8 @@ func (s *social) reader(post int, permission string, r *attributeRand) int {
 	return s.follower(author, r.intN(s.followers.size(author)))
 }
 
-func (s *social) listCandidates(_ *Query, op Op) (int, func(int) string) {
-	if op == ListObjects {
+func (s *social) ListCandidates(_ *Query, ofObjects bool) (int, func(int) string) {
+	if ofObjects {
 		return s.posts, func(i int) string { return id("n0", 'p', i) }
 	}
 	return s.users, func(i int) string { return id("n0", 'u', i) }

@@ -1,4 +1,4 @@
-package bench
+package workload
 
 import (
 	"math/rand/v2"
@@ -152,4 +152,57 @@ func (o *org) userGroups(e *emitter) {
 			e.add(e.group(squads, e.IntN(groupLevels[squads])), "member", e.user(u))
 		}
 	}
+}
+
+// kinds lists the object types that the iam workload queries, each with the permissions to check.
+var kinds = [...]struct {
+	typ         string
+	letter      byte
+	count       func(*org) int
+	permissions []string
+}{
+	{"instance", 'i', func(o *org) int { return o.instances },
+		[]string{"list", "get", "start", "stop", "update", "delete", "set_access_bindings"}},
+	{"folder", 'f', func(o *org) int { return o.folders },
+		[]string{"get", "create_instance", "set_access_bindings"}},
+	{"service_account", 's', func(o *org) int { return o.accounts },
+		[]string{"get", "use", "create_token"}},
+	{"instance_group", 'n', func(o *org) int { return o.instanceGroups },
+		[]string{"get", "start", "update"}},
+}
+
+// queries returns the number of distinct queries about o. There is one for each combination of
+// subject, permission and object.
+func (o *org) queries() uint64 {
+	n := 0
+	for i := range kinds {
+		n += kinds[i].count(o) * len(kinds[i].permissions)
+	}
+	return uint64(n) * uint64(o.users+o.accounts)
+}
+
+// query returns the n-th query about o. n must be less than o.queries().
+func (o *org) query(n uint64) Query {
+	subjects := uint64(o.users + o.accounts)
+	s, rest := int(n%subjects), int(n/subjects)
+	q := Query{Subject: o.subject(s), Part: o.index}
+	for i := range kinds {
+		k := &kinds[i]
+		size := k.count(o) * len(k.permissions)
+		if rest < size {
+			q.Permission = k.permissions[rest%len(k.permissions)]
+			q.Object = tuple.Object{Type: k.typ, ID: id(o.prefix, k.letter, rest/len(k.permissions))}
+			break
+		}
+		rest -= size
+	}
+	return q
+}
+
+// subject returns the n-th subject. The users are numbered first, then the service accounts.
+func (o *org) subject(n int) tuple.Subject {
+	if n < o.users {
+		return tuple.Subject{Type: "user", ID: id(o.prefix, 'u', n)}
+	}
+	return tuple.Subject{Type: "service_account", ID: id(o.prefix, 's', n-o.users)}
 }

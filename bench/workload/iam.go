@@ -1,4 +1,4 @@
-package bench
+package workload
 
 import (
 	"errors"
@@ -49,9 +49,9 @@ func newIAM(p Plan) *iam {
 	return im
 }
 
-func (im *iam) schema() (string, error) { return Schema() }
+func (im *iam) Schema() (string, error) { return Schema() }
 
-func (im *iam) tuples(yield func(tuple.Tuple) bool) {
+func (im *iam) Tuples(yield func(tuple.Tuple) bool) {
 	for i := range im.orgs {
 		stopped := false
 		im.orgs[i].generate(im.seed, func(t tuple.Tuple) bool {
@@ -64,24 +64,24 @@ func (im *iam) tuples(yield func(tuple.Tuple) bool) {
 	}
 }
 
-func (im *iam) total() uint64 { return im.queryCount }
+func (im *iam) Total() uint64 { return im.queryCount }
 
-func (im *iam) query(n uint64) Query {
+func (im *iam) Query(n uint64) Query {
 	i := sort.Search(len(im.starts), func(i int) bool { return im.starts[i] > n }) - 1
 	return im.orgs[i].query(n - im.starts[i])
 }
 
-func (im *iam) listCandidates(q *Query, op Op) (int, func(int) string) {
-	o := &im.orgs[q.part]
-	letter, count := o.candidates(q, op)
+func (im *iam) ListCandidates(q *Query, ofObjects bool) (int, func(int) string) {
+	o := &im.orgs[q.Part]
+	letter, count := o.candidates(q, ofObjects)
 	return count, func(i int) string { return id(o.prefix, letter, i) }
 }
 
-// candidates describes the IDs that the list operation op could return for q. It returns their type letter
+// candidates describes the IDs that a list of objects or subjects could return for q. It returns their type letter
 // and how many there are.
-func (o *org) candidates(q *Query, op Op) (letter byte, count int) {
+func (o *org) candidates(q *Query, ofObjects bool) (letter byte, count int) {
 	switch {
-	case op == ListObjects:
+	case ofObjects:
 		for _, k := range kinds {
 			if k.typ == q.Object.Type {
 				return k.letter, k.count(o)
@@ -93,9 +93,9 @@ func (o *org) candidates(q *Query, op Op) (letter byte, count int) {
 	return 's', o.accounts
 }
 
-// tupleSource implements generator. This workload cannot generate one object's tuples in isolation, so
+// TupleSource implements Generator. This workload cannot generate one object's tuples in isolation, so
 // tupleSource generates and indexes the whole organization.
-func (im *iam) tupleSource(part int) func(tuple.Object) []tuple.Tuple {
+func (im *iam) TupleSource(part int) func(tuple.Object) []tuple.Tuple {
 	byObject := make(map[tuple.Object][]tuple.Tuple)
 	im.orgs[part].generate(im.seed, func(t tuple.Tuple) bool {
 		byObject[t.Object] = append(byObject[t.Object], t)
@@ -104,9 +104,9 @@ func (im *iam) tupleSource(part int) func(tuple.Object) []tuple.Tuple {
 	return func(o tuple.Object) []tuple.Tuple { return byObject[o] }
 }
 
-// scratch returns a tuple that grants a role on an instance. Nothing else refers to the instance or the user,
+// Scratch returns a tuple that grants a role on an instance. Nothing else refers to the instance or the user,
 // so the tuple affects no query.
-func (im *iam) scratch(object, subject string) tuple.Tuple {
+func (im *iam) Scratch(object, subject string) tuple.Tuple {
 	return tuple.Tuple{
 		Object:   tuple.Object{Type: "instance", ID: object},
 		Relation: "compute_operator",

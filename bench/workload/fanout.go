@@ -1,4 +1,4 @@
-package bench
+package workload
 
 import (
 	"strconv"
@@ -52,7 +52,7 @@ func newFanout(p Plan) *fanout {
 	return f
 }
 
-func (f *fanout) schema() (string, error) { return fanoutSchema, nil }
+func (f *fanout) Schema() (string, error) { return fanoutSchema, nil }
 
 func (f *fanout) object(workspace int, typ string, n int) tuple.Object {
 	return tuple.Object{Type: typ, ID: id("w"+strconv.Itoa(workspace), typ[0], n)}
@@ -94,7 +94,7 @@ func (f *fanout) projectsOf(w int) int {
 	return f.projects
 }
 
-func (f *fanout) tuples(yield func(tuple.Tuple) bool) {
+func (f *fanout) Tuples(yield func(tuple.Tuple) bool) {
 	for w := range f.workspaces {
 		if !yieldObjects(f.projectsOf(w), func(n int) []tuple.Tuple { return f.project(w, n) }, yield) {
 			return
@@ -103,11 +103,11 @@ func (f *fanout) tuples(yield func(tuple.Tuple) bool) {
 	yieldObjects(f.workspaces, f.workspace, yield)
 }
 
-func (f *fanout) total() uint64 { return uint64(f.workspaces) * uint64(f.users) * 2 }
+func (f *fanout) Total() uint64 { return uint64(f.workspaces) * uint64(f.users) * 2 }
 
-// query returns the n-th query. Its user is always licensed, so the result depends only on project
+// Query returns the n-th query. Its user is always licensed, so the result depends only on project
 // membership.
-func (f *fanout) query(n uint64) Query {
+func (f *fanout) Query(n uint64) Query {
 	d := newAttributeRand(f.seed, int(n))
 	w := d.intN(f.workspaces)
 	q := Query{Object: f.object(w, "workspace", 0), Permission: "open"}
@@ -118,15 +118,15 @@ func (f *fanout) query(n uint64) Query {
 	return q
 }
 
-func (f *fanout) listCandidates(q *Query, op Op) (int, func(int) string) {
-	if op == ListObjects {
+func (f *fanout) ListCandidates(q *Query, ofObjects bool) (int, func(int) string) {
+	if ofObjects {
 		return f.workspaces, func(i int) string { return f.object(i, "workspace", 0).ID }
 	}
 	w, _, _, _ := parseID(q.Object.ID)
 	return 2 * f.users, func(i int) string { return f.user(w+i%2, i/2).ID }
 }
 
-func (f *fanout) tupleSource(int) func(tuple.Object) []tuple.Tuple {
+func (f *fanout) TupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return cacheTuples(func(o tuple.Object) []tuple.Tuple {
 		w, letter, n, ok := parseID(o.ID)
 		switch {
@@ -141,6 +141,6 @@ func (f *fanout) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	})
 }
 
-func (f *fanout) scratch(object, subject string) tuple.Tuple {
+func (f *fanout) Scratch(object, subject string) tuple.Tuple {
 	return tuple.Tuple{Object: tuple.Object{Type: "project", ID: object}, Relation: "member", Subject: tuple.Subject{Type: "user", ID: subject}}
 }

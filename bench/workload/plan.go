@@ -1,4 +1,4 @@
-package bench
+package workload
 
 import (
 	"fmt"
@@ -23,13 +23,13 @@ const (
 	Teams = "teams"
 )
 
-// Workloads lists all workloads.
-var Workloads = []string{IAM, Docs, Social, Nested, Fanout, Teams}
+// Names lists all workloads.
+var Names = []string{IAM, Docs, Social, Nested, Fanout, Teams}
 
 // A Plan describes a population. A zero field selects the workload's default. It is an error to set a
 // field that does not apply to the workload.
 type Plan struct {
-	// Workload is one of Workloads. The default is IAM.
+	// Workload is one of Names. The default is IAM.
 	Workload string `json:"workload"`
 	// Tuples is the size of the population. It must be at least MinTuples.
 	Tuples int `json:"tuples"`
@@ -71,29 +71,29 @@ func (p Plan) String() string {
 	return fmt.Sprintf("workload %s with %d tuples (%s)", p.Workload, p.Tuples, details)
 }
 
-// Population returns the population that p describes. It reduces parameters that are too large for
+// New returns the generator for p, and p with its defaults filled in. It reduces parameters that are too large for
 // the number of tuples, so that small populations are possible.
-func (p Plan) Population() (*Population, error) {
+func New(p Plan) (Generator, Plan, error) {
 	p, err := p.complete()
 	if err != nil {
-		return nil, err
+		return nil, p, err
 	}
-	population := &Population{plan: p}
+	var g Generator
 	switch p.Workload {
 	case IAM:
-		population.generator = newIAM(p)
+		g = newIAM(p)
 	case Docs:
-		population.generator = newDocs(p)
+		g = newDocs(p)
 	case Social:
-		population.generator = newSocial(p)
+		g = newSocial(p)
 	case Nested:
-		population.generator = newNested(p)
+		g = newNested(p)
 	case Fanout:
-		population.generator = newFanout(p)
+		g = newFanout(p)
 	case Teams:
-		population.generator = newTeams(p)
+		g = newTeams(p)
 	}
-	return population, nil
+	return g, p, nil
 }
 
 // complete validates p and returns it with the defaults filled in.
@@ -101,8 +101,8 @@ func (p Plan) complete() (Plan, error) {
 	if p.Workload == "" {
 		p.Workload = IAM
 	}
-	if !slices.Contains(Workloads, p.Workload) {
-		return p, fmt.Errorf("%q is not a workload; use one of %s", p.Workload, strings.Join(Workloads, ", "))
+	if !slices.Contains(Names, p.Workload) {
+		return p, fmt.Errorf("%q is not a workload; use one of %s", p.Workload, strings.Join(Names, ", "))
 	}
 	if p.Tuples < MinTuples {
 		return p, fmt.Errorf("a population needs at least %d tuples, not %d", MinTuples, p.Tuples)

@@ -1,4 +1,4 @@
-package bench
+package workload
 
 // A groupTree is a tree of nested groups. Groups are numbered level by level, starting with 0 for the
 // single outermost group.

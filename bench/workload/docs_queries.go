@@ -1,4 +1,4 @@
-package bench
+package workload
 
 // docsPermissions lists the permissions that the docs workload checks, with the probability of each.
 var docsPermissions = []struct {
@@ -11,11 +11,11 @@ var docsPermissions = []struct {
 // can compensate.
 const bannedShare = 0.04
 
-func (ds *docs) total() uint64 { return ds.queryCount }
+func (ds *docs) Total() uint64 { return ds.queryCount }
 
-// query returns a query about a document and a user of the same company. The user either has
+// Query returns a query about a document and a user of the same company. The user either has
 // been granted access or comes from the groups that have no access at all.
-func (ds *docs) query(n uint64) Query {
+func (ds *docs) Query(n uint64) Query {
 	d := newAttributeRand(ds.seed, int(n))
 	c := d.intN(len(ds.companies))
 	company := &ds.companies[c]
@@ -38,7 +38,7 @@ func (ds *docs) query(n uint64) Query {
 		Object:     ds.object(c, "document", 'd', document),
 		Permission: permission,
 		Subject:    ds.user(c, user),
-		part:       c,
+		Part:       c,
 	}
 }
 
@@ -84,10 +84,10 @@ func (ds *docs) member(c int, g grantee, r *attributeRand) int {
 	return company.user(company.groups.leafBelow(g.n, r), r)
 }
 
-func (ds *docs) listCandidates(q *Query, op Op) (int, func(int) string) {
-	company := &ds.companies[q.part]
-	if op == ListObjects {
-		return company.documents, func(i int) string { return ds.id(q.part, 'd', i) }
+func (ds *docs) ListCandidates(q *Query, ofObjects bool) (int, func(int) string) {
+	company := &ds.companies[q.Part]
+	if ofObjects {
+		return company.documents, func(i int) string { return ds.id(q.Part, 'd', i) }
 	}
-	return company.users, func(i int) string { return ds.id(q.part, 'u', i) }
+	return company.users, func(i int) string { return ds.id(q.Part, 'u', i) }
 }
