@@ -163,11 +163,12 @@ func subjectResponse(token string, s *v1.ResolvedSubject, excluded []*v1.Resolve
 	for _, e := range excluded {
 		ids = append(ids, e.GetSubjectObjectId())
 	}
+
+	//nolint:staticcheck // The last four fields are deprecated, but older clients read them.
 	return &v1.LookupSubjectsResponse{
-		LookedUpAt:       &v1.ZedToken{Token: token},
-		Subject:          s,
-		ExcludedSubjects: excluded,
-		//nolint:staticcheck // deprecated, but older clients read these fields
+		LookedUpAt:         &v1.ZedToken{Token: token},
+		Subject:            s,
+		ExcludedSubjects:   excluded,
 		SubjectObjectId:    s.GetSubjectObjectId(),
 		Permissionship:     s.GetPermissionship(),
 		PartialCaveatInfo:  s.GetPartialCaveatInfo(),

@@ -117,7 +117,8 @@ var limitSections = []struct {
 			"A connection is exempt once it has carried an authenticated call, or if it comes from one of the `--trusted-proxies`.",
 		[]limit{
 			{"an ID token; [a build with Go 1.26](../start/install.md) accepts less over HTTP",
-				"{bytes iam/oidc.MaxToken}, of which at most {bytes iam/oidc.maxTokenHeader} and {iam/oidc.maxHeaderValues} values for the JWT header", fixed, InvalidIDToken},
+				"{bytes iam/oidc.MaxToken}, of which at most {bytes iam/oidc.maxTokenHeader} and {iam/oidc.maxHeaderValues} values for the JWT header",
+				fixed, InvalidIDToken},
 			{"a gRPC message after decompression, or the body of an HTTP request, which fails with `REQUEST_TOO_LARGE`",
 				"{bytes api/guard.defaultRequestBytes}", fixed, MessageTooLarge},
 			{"protobuf messages, JSON objects or JSON arrays in a request; JSON may have twice as many values",

@@ -178,10 +178,10 @@ func (c *client) queryTenantOnAllNodes(ctx context.Context, tenant *clientTenant
 		wg.Go(func() {
 			allowed, at, err := c.queryTenant(ctx, n, tenant, atLeast)
 			if err != nil {
-				c.expect(fmt.Sprintf("check in tenant %s at least at %d",
-					tenant.name, tenant.token.rev), n, err)
+				c.expect(fmt.Sprintf("check in tenant %s at least at %d", tenant.name, tenant.token.rev), n, err)
 			} else if allowed != tenant.hasAccess || at.rev < tenant.token.rev {
-				c.history.violation("tenant %s: node %s says %v at revision %d, want %v at least at %d", tenant.name, n.name(), allowed, at.rev, tenant.hasAccess, tenant.token.rev)
+				c.history.violation("tenant %s: node %s says %v at revision %d, want %v at least at %d",
+					tenant.name, n.name(), allowed, at.rev, tenant.hasAccess, tenant.token.rev)
 			}
 		})
 	}

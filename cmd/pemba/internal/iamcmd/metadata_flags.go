@@ -44,7 +44,8 @@ func (mf *metadataFlags) addUpdate(cmd *cobra.Command) {
 }
 
 func (mf *metadataFlags) addExpiry(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&mf.expires, "expires-at", "", "expiry `TIME`, for example 2030-01-31T00:00:00Z, or \"never\"; after that, it can no longer authenticate")
+	cmd.Flags().StringVar(&mf.expires, "expires-at", "",
+		"expiry `TIME`, for example 2030-01-31T00:00:00Z, or \"never\"; after that, it can no longer authenticate")
 }
 
 // mask returns an update mask with one field for each flag that the user set. It considers the metadata flags
