@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"syscall"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -53,5 +54,25 @@ func TestScan_DeletesOnlyALogThatTheSnapshotHasReplaced(t *testing.T) {
 				t.Errorf("got the entries %v and %d visits, want %v and %d", got, visits, c.want, c.wantVisits)
 			}
 		})
+	}
+}
+
+// undeletableLog fails every deletion.
+type undeletableLog struct{ raft.LogStore }
+
+func (undeletableLog) DeleteRange(_, _ uint64) error { return syscall.EIO }
+
+// The next Scan may delete the whole log, so an append that was already on its way must not be acknowledged.
+func TestLog_StoresNothingAfterAFailedTruncation(t *testing.T) {
+	d := open(t, nil)
+	d.opts.Fail = func(error) {}
+	d.Log.inner = undeletableLog{d.Log.inner}
+	harness.Must(0, d.Log.StoreLog(&raft.Log{Index: 1, Term: 1}))
+
+	if err := d.Log.DeleteRange(1, 1); err == nil {
+		t.Fatal("got no error from the truncation, want one")
+	}
+	if err := d.Log.StoreLog(&raft.Log{Index: 2, Term: 2}); err == nil {
+		t.Error("got no error from the next append, want one")
 	}
 }
