@@ -12,18 +12,19 @@ import (
 // snapshot. This is faster than adding the versions one at a time, and it leaves no unused space in the
 // pages.
 //
-// The work is spread over all CPUs. It temporarily needs up to 12 bytes per version, and at most about 96 MiB
+// The work is spread over several CPUs. It temporarily needs up to 12 bytes per version, and at most about 96 MiB
 // per CPU. It returns an error if a version of a tuple is not linked to the previous version.
 func (g *generation) buildTupleSets() error {
-	workerCount := min(runtime.GOMAXPROCS(0), 1+int(g.versions.len())/versionsPerSection)
-	b := builder{g: g, postings: make([]int, g.objects.pages()+1)}
-	const postingsPerVersion, batchesPerWorker = 2, 4
-	b.batchSize = min(max(postingsPerVersion*int(g.versions.len())/(batchesPerWorker*workerCount), minBuildBatch), maxBuildBatch)
+	const postingsPerVersion = 2
+	workerCount, batchSize := planBuild(postingsPerVersion*int(g.versions.len()), runtime.GOMAXPROCS(0))
+
+	b := builder{g: g, postings: make([]int, g.objects.pages()+1), batchSize: batchSize}
 	for ref := uint32(1); ref <= g.versions.len(); ref++ {
 		ver := g.versions.at(ref)
 		b.postings[ver.object>>pageBits]++
 		b.postings[ver.subject>>pageBits]++
 	}
+
 	var workers sync.WaitGroup
 	for range workerCount {
 		workers.Go(b.work)
@@ -33,12 +34,22 @@ func (g *generation) buildTupleSets() error {
 }
 
 // minBuildBatch and maxBuildBatch bound the number of postings that a worker sorts at a time. Small batches
-// save memory but cost time, because every batch has to scan all tuple versions. Within these bounds, the
-// size is chosen to give each worker about four batches. A batch always includes at least one whole page.
+// save memory but cost time, because every batch has to scan all tuple versions. A batch always includes at
+// least one whole page.
 const (
 	minBuildBatch = 64 << 10
 	maxBuildBatch = 4 << 20
 )
+
+// planBuild returns the number of workers and the batch size for the given number of postings. It aims for four
+// batches per worker, so that the workers together hold only a quarter of the postings at a time. Batches have a
+// minimum size, so this leaves some CPUs of a large machine unused.
+func planBuild(postings, cpus int) (workers, batchSize int) {
+	const minWorkers, batchesPerWorker = 2, 4
+	held := postings / batchesPerWorker
+	workers = min(max(held/minBuildBatch, minWorkers), cpus)
+	return workers, min(max(held/workers, minBuildBatch), maxBuildBatch)
+}
 
 // A builder holds the state that the workers of buildTupleSets share. Each worker repeatedly claims a
 // range of pages, collects their postings in one pass over all tuple versions, and builds the pages.
