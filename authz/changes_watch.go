@@ -89,7 +89,7 @@ const (
 var watchStep = uint64(4096)
 
 // Watch starts a watch of a tenant. Changes that are older than the history come from the audit trail.
-func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Watch, error) {
+func (s *Service) Watch(ctx context.Context, tenant string, request WatchRequest) (*Watch, error) {
 	tn, err := s.follow(ctx, tenant)
 	if err != nil {
 		return nil, err
@@ -98,14 +98,14 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 		return nil, err
 	}
 
-	watch := &Watch{tenant: &tn, types: r.Types, filter: r.Filter, anyOf: r.AnyOf}
+	watch := &Watch{tenant: &tn, types: request.Types, filter: request.Filter, anyOf: request.AnyOf}
 	watch.history = historyOf(tn.log.Source)
-	if r.StartToken == "" {
+	if request.StartToken == "" {
 		v, err := tn.view(ctx, Consistency{})
-		if err == nil && r.RequireKnownNames && tn.checkWatchNames(ctx, v, &r) != nil {
+		if err == nil && request.RequireKnownNames && tn.checkWatchNames(ctx, v, &request) != nil {
 			// This node may not have applied the latest schema yet, so catch up before rejecting the watch.
 			if v, err = tn.view(ctx, Consistency{Mode: Latest}); err == nil {
-				err = tn.checkWatchNames(ctx, v, &r)
+				err = tn.checkWatchNames(ctx, v, &request)
 			}
 		}
 		if err != nil {
@@ -114,24 +114,24 @@ func (s *Service) Watch(ctx context.Context, tenant string, r WatchRequest) (*Wa
 		watch.deliveredRevision = v.Revision()
 		watch.incarnation = v.Incarnation()
 	} else {
-		watch.deliveredRevision, err = tn.revisionOfToken(ctx, r.StartToken, "from")
+		watch.deliveredRevision, err = tn.revisionOfToken(ctx, request.StartToken, "from")
 		if err != nil {
 			return nil, err
 		}
 
 		// The token has just been validated.
-		p, _ := consistencytoken.Parse(r.StartToken)
+		p, _ := consistencytoken.Parse(request.StartToken)
 		watch.history = historyOf(tn.log.Source)
 		watch.incarnation = p.Tenant
 		// A recovery may have discarded the revision between validating the token and reading watch.history.
 		if !tn.log.Store().Contains(p.Cluster, p.Incarnation, p.Revision) {
-			return nil, oldIncarnation("from", r.StartToken)
+			return nil, oldIncarnation("from", request.StartToken)
 		}
 		tn.chargeRequest(ctx)
 	}
 	watch.readRevision = watch.deliveredRevision
 
-	if len(r.AnyOf) > 0 {
+	if len(request.AnyOf) > 0 {
 		if err := watch.checkAnyOf(ctx); err != nil {
 			return nil, err
 		}

@@ -176,10 +176,10 @@ type ExplainRequest struct {
 	Time int64
 }
 
-// Explain evaluates a check without the cache, and explains the decision. It ignores all fields of r.Model
+// Explain evaluates a check without the cache, and explains the decision. It ignores all fields of request.Model
 // except ID, and allows a model ID with any consistency mode.
-func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult, error) {
-	if r.IncludeOrigins {
+func (tn *Tenant) Explain(ctx context.Context, request ExplainRequest) (*ExplainResult, error) {
+	if request.IncludeOrigins {
 		if err := PrivilegesOf(ctx).requireIn(tn.name.shown, ScopeAudit, "the audit trail"); err != nil {
 			return nil, err
 		}
@@ -187,27 +187,27 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 			return nil, NotServedByEdge("an edge has no audit trail")
 		}
 	}
-	if r.IncludeRemedies && tn.log.isPartial() {
+	if request.IncludeRemedies && tn.log.isPartial() {
 		// A remedy may also change access to objects that this edge does not replicate. The edge cannot see
 		// such side effects, and would present the remedy as harmless.
 		return nil, NotServedByEdge("this edge copies only some permissions, so it cannot tell what else a remedy would change")
 	}
 
-	view, g, err := tn.viewAndGraph(ctx, r.Consistency)
+	view, g, err := tn.viewAndGraph(ctx, request.Consistency)
 	if err != nil {
 		return nil, err
 	}
-	if r.Model.ID != "" {
-		g, _, err = tn.modelGraph(ctx, view, r.Model.ID)
+	if request.Model.ID != "" {
+		g, _, err = tn.modelGraph(ctx, view, request.Model.ID)
 		if err != nil {
 			return nil, err
 		}
 	}
 
-	if err := r.ContextualRelations.verify(g, view, r.Subject); err != nil {
+	if err := request.ContextualRelations.verify(g, view, request.Subject); err != nil {
 		return nil, err
 	}
-	if err := tn.gaps(view, r.Consistency.Mode).requireUnaffected(g, r.Object.Type, r.Permission); err != nil {
+	if err := tn.gaps(view, request.Consistency.Mode).requireUnaffected(g, request.Object.Type, request.Permission); err != nil {
 		return nil, err
 	}
 
@@ -215,22 +215,22 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 	if err != nil {
 		return nil, err
 	}
-	now := cmp.Or(r.Time, reading.Time())
+	now := cmp.Or(request.Time, reading.Time())
 
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
-	q := graph.Query{
-		Object:     r.Object,
-		Permission: r.Permission,
-		Subjects:   append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context:    r.Context,
-		Contextual: r.Contextual,
+	query := graph.Query{
+		Object:     request.Object,
+		Permission: request.Permission,
+		Subjects:   append([]tuple.Subject{request.Subject}, request.Implied...),
+		Context:    request.Context,
+		Contextual: request.Contextual,
 		Now:        now,
 		Limits:     tn.service.opts.Limits,
 		Scheduler:  t,
 	}
 
-	why, err := reason.Explain(ctx, g, view, &q)
+	why, err := reason.Explain(ctx, g, view, &query)
 	// A failed check can still be explained if it has a root step. Its error is reported below.
 	if why.Root == nil {
 		return nil, queryErrorFor(ctx, err)
@@ -240,17 +240,17 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 		// IDs that look unknown here may occur in tuples that this edge does not replicate.
 		why.Unknown = nil
 	}
-	if err := why.FindAllAccess(ctx, g, view, &q); err != nil {
+	if err := why.FindAllAccess(ctx, g, view, &query); err != nil {
 		return nil, queryErrorFor(ctx, err)
 	}
-	if r.IncludeRemedies {
-		if err := why.FindRemedies(ctx, g, view, &q); err != nil {
+	if request.IncludeRemedies {
+		if err := why.FindRemedies(ctx, g, view, &query); err != nil {
 			return nil, queryErrorFor(ctx, err)
 		}
 	}
 
 	out := &ExplainResult{CheckResult: CheckResult{Token: tn.log.token(view), Revision: view.Revision(), Time: now}, Why: why}
-	if r.IncludeOrigins {
+	if request.IncludeOrigins {
 		if err := tn.addOrigins(ctx, view, t, out); err != nil {
 			return nil, err
 		}
@@ -259,8 +259,8 @@ func (tn *Tenant) Explain(ctx context.Context, r ExplainRequest) (*ExplainResult
 	out.Result = Result{Decision: why.Decision, Missing: why.Missing, Steps: why.Steps, Reads: why.Reads, Since: why.Since, Until: why.Until}
 	if err != nil {
 		out.Err = queryErrorFor(ctx, err)
-	} else if r.IncludeSufficientTuples {
-		out.Sufficient, out.IsSufficient, err = why.Sufficient(ctx, g, &q)
+	} else if request.IncludeSufficientTuples {
+		out.Sufficient, out.IsSufficient, err = why.Sufficient(ctx, g, &query)
 		if err != nil {
 			return nil, queryErrorFor(ctx, err)
 		}

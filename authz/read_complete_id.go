@@ -51,19 +51,19 @@ const (
 	bytesPerVersion = 32
 )
 
-// CompleteID returns the objects whose IDs best match r.Query, for autocompletion. It looks up exact matches
+// CompleteID returns the objects whose IDs best match request.Query, for autocompletion. It looks up exact matches
 // first, so they are found even if the scan for partial matches is truncated.
-func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completion, error) {
-	matches, err := newIDMatches(r.Query, r.Limit)
+func (tn *Tenant) CompleteID(ctx context.Context, request CompleteRequest) (*Completion, error) {
+	matches, err := newIDMatches(request.Query, request.Limit)
 	if err != nil {
 		return nil, err
 	}
-	view, g, err := tn.viewAndGraph(ctx, r.Consistency)
+	view, g, err := tn.viewAndGraph(ctx, request.Consistency)
 	if err != nil {
 		return nil, err
 	}
-	if r.Type != "" {
-		if err := checkFilter(g, tuple.Filter{Type: r.Type}); err != nil {
+	if request.Type != "" {
+		if err := checkFilter(g, tuple.Filter{Type: request.Type}); err != nil {
 			err.Field = "type"
 			return nil, err
 		}
@@ -80,7 +80,7 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 		versions += n
 		if err == nil && versions%store.ScanStep < n {
 			err = t.Pause(ctx)
-			if err == nil && versions >= cmp.Or(r.maxVersions, maxCompleteVersions) {
+			if err == nil && versions >= cmp.Or(request.maxVersions, maxCompleteVersions) {
 				err = errTruncated
 			}
 		}
@@ -92,12 +92,12 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	var names []string
 	var types []store.Sym
 	for _, d := range g.Schema().Definitions {
-		if r.Type != "" && r.Type != d.Name {
+		if request.Type != "" && request.Type != d.Name {
 			continue
 		}
 		names = append(names, d.Name)
 		types = append(types, view.Symbols().Lookup(d.Name))
-		if o := (tuple.Object{Type: d.Name, ID: r.Query}); tuple.ValidID(o.ID) && occursInTuple(view, o, pause) {
+		if o := (tuple.Object{Type: d.Name, ID: request.Query}); tuple.ValidID(o.ID) && occursInTuple(view, o, pause) {
 			matches.consider(o)
 		}
 	}
@@ -105,7 +105,7 @@ func (tn *Tenant) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	// Scan for the other IDs.
 	scanErr := view.Objects(types, pause, func(typ int, n store.ObjectID) {
 		_, id := view.ObjectName(n)
-		if id != r.Query && spend(len(id)/bytesPerVersion) == nil {
+		if id != request.Query && spend(len(id)/bytesPerVersion) == nil {
 			matches.consider(tuple.Object{Type: names[typ], ID: id})
 		}
 	})

@@ -367,9 +367,9 @@ func (rt *ReservedTenant) Commit(ctx context.Context, by Caller, w ReservedWrite
 
 // commandOf converts w to a store command. It also returns the number of preconditions that it has inserted
 // ahead of w.Require.
-func (rt *ReservedTenant) commandOf(ctx context.Context, by Caller, w *ReservedWrite) (c store.Command, implicit int, err error) {
+func (rt *ReservedTenant) commandOf(ctx context.Context, by Caller, w *ReservedWrite) (command store.Command, implicit int, err error) {
 	v := w.At
-	c = store.Command{
+	command = store.Command{
 		Kind:         store.KindWrite,
 		Tenant:       rt.tenant.name.stored,
 		Incarnation:  v.view.Incarnation(),
@@ -387,29 +387,29 @@ func (rt *ReservedTenant) commandOf(ctx context.Context, by Caller, w *ReservedW
 	}
 
 	source, rev, hasSchema := v.view.Record(store.SchemaRecord)
-	c.SchemaRevision = rev
+	command.SchemaRevision = rev
 	if !hasSchema {
 		if len(w.Updates) > 0 {
-			return c, 0, internal(errors.New("tuples before there is a schema"))
+			return command, 0, internal(errors.New("tuples before there is a schema"))
 		}
 		// Require that there is still no schema when the write is applied.
-		c.Preconditions = append(c.Preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: store.SchemaRecord})
+		command.Preconditions = append(command.Preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: store.SchemaRecord})
 		implicit = 1
 	} else if err := checkEach(ctx, rt.tenant.service.scheduler, v.graph, w.Updates, checkReservedUpdate); err != nil {
-		return c, implicit, err
+		return command, implicit, err
 	}
 
 	if w.WriteSchema {
 		version := store.RecordUpdate{Key: store.SchemaRecord, Value: nextVersion(source)}
-		c.Records = append(slices.Clip(c.Records), version)
+		command.Records = append(slices.Clip(command.Records), version)
 	}
 	for _, r := range w.RemovedRelations {
-		c.Empty = append(c.Empty, shapesOf(v.graph, r)...)
+		command.Empty = append(command.Empty, shapesOf(v.graph, r)...)
 	}
 	for _, r := range w.Require {
-		c.Preconditions = append(c.Preconditions, r.precondition(v.Revision()))
+		command.Preconditions = append(command.Preconditions, r.precondition(v.Revision()))
 	}
-	return c, implicit, nil
+	return command, implicit, nil
 }
 
 // nextVersion returns a schema record whose version number is one higher than the number in source.

@@ -124,30 +124,30 @@ func (rv Reviews) Review(ctx context.Context, r ReviewRequest, use func(*Review)
 	return use(out)
 }
 
-// reviewQuery validates r and converts it to a review.Query, leaving the limits unset. It sets r.AsSubject if
+// reviewQuery validates the request and converts it to a review.Query, leaving the limits unset. It sets request.AsSubject if
 // the target can only be a subject.
-func (ev *Evaluator) reviewQuery(r *ReviewRequest) (review.Query, error) {
-	q := review.Query{Scope: review.OfMany, Target: r.Target, BySubject: r.BySubject}
+func (ev *Evaluator) reviewQuery(request *ReviewRequest) (review.Query, error) {
+	query := review.Query{Scope: review.OfMany, Target: request.Target, BySubject: request.BySubject}
 	objectType := ""
-	if !r.WholeTenant {
-		if err := ev.validateTarget("target", r.Target); err != nil {
-			return q, err
+	if !request.WholeTenant {
+		if err := ev.validateTarget("target", request.Target); err != nil {
+			return query, err
 		}
-		r.AsSubject = r.AsSubject || r.Target.Relation != "" || len(ev.Schema().Definition(r.Target.Type).Relations) == 0
-		q.Scope = review.OfObject
-		objectType = r.Target.Type
-		if r.AsSubject {
-			q.Scope = review.OfSubject
-			q.SubjectType = r.Target.Type
+		request.AsSubject = request.AsSubject || request.Target.Relation != "" || len(ev.Schema().Definition(request.Target.Type).Relations) == 0
+		query.Scope = review.OfObject
+		objectType = request.Target.Type
+		if request.AsSubject {
+			query.Scope = review.OfSubject
+			query.SubjectType = request.Target.Type
 			objectType = ""
 		}
-		if r.Target.IsWildcard() {
-			q.Scope = review.OfMany
+		if request.Target.IsWildcard() {
+			query.Scope = review.OfMany
 		}
 	}
 
-	if r.BySubject && q.Scope != review.OfObject {
-		return q, &Error{
+	if request.BySubject && query.Scope != review.OfObject {
+		return query, &Error{
 			Reason:  apierr.InvalidField,
 			Field:   "by_subject",
 			Value:   "true",
@@ -156,22 +156,22 @@ func (ev *Evaluator) reviewQuery(r *ReviewRequest) (review.Query, error) {
 		}
 	}
 
-	if err := ev.validateRemovable(r); err != nil {
-		return q, err
+	if err := ev.validateRemovable(request); err != nil {
+		return query, err
 	}
-	q.Removable = slices.Compact(slices.Sorted(slices.Values(r.Removable)))
+	query.Removable = slices.Compact(slices.Sorted(slices.Values(request.Removable)))
 
-	q.Permissions = reviewedPermissions(ev.graph, objectType, r.Permission)
-	if r.Permission != "" && len(q.Permissions) == 0 {
-		return q, &Error{
+	query.Permissions = reviewedPermissions(ev.graph, objectType, request.Permission)
+	if request.Permission != "" && len(query.Permissions) == 0 {
+		return query, &Error{
 			Reason:  apierr.RelationNotFound,
 			Field:   "permission",
-			Value:   r.Permission,
+			Value:   request.Permission,
 			Fix:     "use a name from the schema, or none",
-			Message: fmt.Sprintf("%s has no permission %q to review", cmp.Or(objectType, "the schema"), truncate(r.Permission)),
+			Message: fmt.Sprintf("%s has no permission %q to review", cmp.Or(objectType, "the schema"), truncate(request.Permission)),
 		}
 	}
-	return q, nil
+	return query, nil
 }
 
 // validateRemovable returns an error unless every name in r.Removable is a stored relation of the target's

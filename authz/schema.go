@@ -37,13 +37,13 @@ type Warning = schema.Warning
 //
 // Write fails if the new schema violates a constraint, would break a sync, or rejects a stored tuple or its
 // caveat context. Expired tuples do not cause a failure: Write deletes the ones that the new schema rejects.
-func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (token string, warnings []Warning, err error) {
+func (s Schemas) Write(ctx context.Context, by Caller, request WriteSchemaRequest) (token string, warnings []Warning, err error) {
 	tn := s.tenant
 	if _, err := tn.latestView(); err == nil {
 		tn.chargeRequest(ctx)
 	}
 
-	next := &nextSchema{compiler: &tn.service.compiler, source: r.Source}
+	next := &nextSchema{compiler: &tn.service.compiler, source: request.Source}
 	defer next.release()
 	// Compile first, so that errors in the schema are reported regardless of the state of the tenant and the
 	// cluster.
@@ -57,14 +57,14 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 	// attempt conflicted with a tuple write rather than with a schema write.
 	var caughtUp, raced bool
 	for range maxRevalidations {
-		if r.SkipUnchanged {
-			if current, err := s.Read(ctx, Consistency{Mode: Latest}); err == nil && current.Source == r.Source {
+		if request.SkipUnchanged {
+			if current, err := s.Read(ctx, Consistency{Mode: Latest}); err == nil && current.Source == request.Source {
 				return current.Token, warnings, nil
 			}
 		}
 
 		seen := tn.log.Store().Revision()
-		command, err := s.command(ctx, by, &r, next)
+		command, err := s.command(ctx, by, &request, next)
 		if errors.Is(err, errDeletedExpired) {
 			raced = true
 			continue
@@ -93,12 +93,12 @@ func (s Schemas) Write(ctx context.Context, by Caller, r WriteSchemaRequest) (to
 		switch {
 		case out.Code == store.OK:
 			return tn.log.tokenAt(command.Incarnation, out.Revision), warnings, nil
-		case out.Code == store.CodePrecondition && !isRace(out, &command) && r.IfUnchangedSince != "":
+		case out.Code == store.CodePrecondition && !isRace(out, &command) && request.IfUnchangedSince != "":
 			return "", nil, &Error{
 				Reason:  apierr.VersionConflict,
 				Detail:  apierr.ResourceType("schema"),
 				Field:   "if_unchanged_since",
-				Value:   r.IfUnchangedSince,
+				Value:   request.IfUnchangedSince,
 				Message: "the schema has changed since: " + out.Detail,
 				Fix:     "read it again and merge your changes",
 			}
@@ -177,17 +177,17 @@ func rejectForOpenFGAStore(v store.View, source string, constraints *Constraints
 // errDeletedExpired means that Schemas.command has deleted expired tuples, and must be called again.
 var errDeletedExpired = errors.New("expired tuples were deleted")
 
-// command validates r against this node's newest view, and returns the command that writes the schema. The
+// command validates the request against this node's newest view, and returns the command that writes the schema. The
 // command fails if a tuple that the new schema does not allow is written in the meantime.
-func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, next *nextSchema) (store.Command, error) {
+func (s Schemas) command(ctx context.Context, by Caller, request *WriteSchemaRequest, next *nextSchema) (store.Command, error) {
 	tn := s.tenant
 	command := store.Command{Kind: store.KindWrite, Tenant: tn.name.stored, Actor: by.Name, Address: by.Address, Reason: by.Reason}
 
 	// Wait for the token before taking the view, so that the view is not older than the precondition.
 	var since uint64
-	if r.IfUnchangedSince != "" {
+	if request.IfUnchangedSince != "" {
 		var err error
-		since, err = tn.revisionOfToken(ctx, r.IfUnchangedSince, "if_unchanged_since")
+		since, err = tn.revisionOfToken(ctx, request.IfUnchangedSince, "if_unchanged_since")
 		if err != nil {
 			return command, err
 		}
@@ -197,14 +197,14 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	if err != nil {
 		return command, err
 	}
-	if r.IfUnchangedSince == "" {
+	if request.IfUnchangedSince == "" {
 		since = view.Revision()
 	}
 
-	if rejection := rejectForOpenFGAStore(view, r.Source, r.Constraints); rejection != nil {
+	if rejection := rejectForOpenFGAStore(view, request.Source, request.Constraints); rejection != nil {
 		return command, rejection
 	}
-	constraints, err := permittedConstraintChangeAt(ctx, view, r.Constraints)
+	constraints, err := permittedConstraintChangeAt(ctx, view, request.Constraints)
 	if err != nil {
 		return command, err
 	}
@@ -212,7 +212,7 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 		return command, err
 	}
 
-	command.Records, err = s.records(ctx, view, by, r.Source, constraints)
+	command.Records, err = s.records(ctx, view, by, request.Source, constraints)
 	if err != nil {
 		return command, err
 	}
@@ -222,7 +222,7 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	_, _, written := view.Record(store.SchemaRecord)
 	// Always add a precondition when writing a tenant's first schema, so that concurrent writers do not
 	// overwrite each other.
-	if !written || r.IfUnchangedSince != "" {
+	if !written || request.IfUnchangedSince != "" {
 		command.Preconditions = []store.Precondition{{Kind: store.PreRecordUnchanged, Record: store.SchemaRecord, Since: since}}
 	}
 	if !written {
@@ -245,7 +245,7 @@ func (s Schemas) command(ctx context.Context, by Caller, r *WriteSchemaRequest, 
 	}
 	command.SyncsCheckedAt = view.Revision()
 
-	change, err := s.changeOf(ctx, old, next.compiled.graph, r.AllowUnusedValues)
+	change, err := s.changeOf(ctx, old, next.compiled.graph, request.AllowUnusedValues)
 	if err != nil {
 		return command, err
 	}

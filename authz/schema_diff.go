@@ -57,19 +57,19 @@ type DiffSchemaRequest struct {
 	AllowUnusedValues bool
 }
 
-// Diff compares r.Source with the tenant's schema at a view that satisfies r.Consistency.
-func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, error) {
+// Diff compares request.Source with the tenant's schema at a view that satisfies request.Consistency.
+func (s Schemas) Diff(ctx context.Context, request DiffSchemaRequest) (*SchemaDiff, error) {
 	tn := s.tenant
-	view, err := tn.view(ctx, r.Consistency)
+	view, err := tn.view(ctx, request.Consistency)
 	if err != nil {
 		return nil, err
 	}
 
-	constraints, err := constraintChangeAt(view, r.Constraints)
+	constraints, err := constraintChangeAt(view, request.Constraints)
 	if err != nil {
 		return nil, err
 	}
-	compiled, err := tn.service.compiler.compileCandidate(ctx, r.Source, constraints.next)
+	compiled, err := tn.service.compiler.compileCandidate(ctx, request.Source, constraints.next)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +90,7 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 			return nil, err
 		}
 		old = current.Schema()
-		change, err = s.changeOf(ctx, current, next, r.AllowUnusedValues)
+		change, err = s.changeOf(ctx, current, next, request.AllowUnusedValues)
 		if err != nil {
 			return nil, err
 		}
@@ -100,7 +100,7 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 		diff.HasTuples = true
 		break
 	}
-	diff.Rejection, err = s.rejection(ctx, view, &r, compiled, constraints)
+	diff.Rejection, err = s.rejection(ctx, view, &request, compiled, constraints)
 	if err != nil {
 		return nil, err
 	}
@@ -135,12 +135,12 @@ func (s Schemas) Diff(ctx context.Context, r DiffSchemaRequest) (*SchemaDiff, er
 	diff.Text = text.String()
 
 	// A tenant without a schema has no tuples, so nobody's access changes.
-	if r.ImpactTimeout > 0 && current != nil {
-		private, err := privateMember(r.PrivatePermission, current, next)
+	if request.ImpactTimeout > 0 && current != nil {
+		private, err := privateMember(request.PrivatePermission, current, next)
 		if err != nil {
 			return nil, err
 		}
-		diff.Impact, err = tn.compare(ctx, view, t, r.ImpactTimeout, impact.Query{Old: current, New: next, Changes: diff.Changes, Relation: private})
+		diff.Impact, err = tn.compare(ctx, view, t, request.ImpactTimeout, impact.Query{Old: current, New: next, Changes: diff.Changes, Relation: private})
 		if err != nil {
 			return nil, err
 		}

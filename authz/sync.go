@@ -186,10 +186,10 @@ func tooManyShapes(n int) *Error {
 	}
 }
 
-// register adds or updates the sync that r describes in t. It fails if r conflicts with the syncs in t.
-func (t syncTable) register(r *RegisterSyncRequest) error {
-	old, exists := t[r.Name]
-	if old.IsReleased && len(r.Shapes) == 0 {
+// register adds or updates the sync that the request describes in t. It fails if the request conflicts with the syncs in t.
+func (t syncTable) register(request *RegisterSyncRequest) error {
+	old, exists := t[request.Name]
+	if old.IsReleased && len(request.Shapes) == 0 {
 		// This is a one-time repair of a released sync. Leave its entry unchanged, so that it keeps the
 		// source from its regular registration. Only the fence changes.
 		return nil
@@ -198,37 +198,37 @@ func (t syncTable) register(r *RegisterSyncRequest) error {
 		return &Error{
 			Reason:  apierr.SyncReleased,
 			Field:   "name",
-			Value:   r.Name,
-			Message: fmt.Sprintf("the sync %q has been released", r.Name),
-			Fix:     fmt.Sprintf(`let it manage its relations again with "pemba sync resume %s"`, r.Name),
+			Value:   request.Name,
+			Message: fmt.Sprintf("the sync %q has been released", request.Name),
+			Fix:     fmt.Sprintf(`let it manage its relations again with "pemba sync resume %s"`, request.Name),
 		}
 	}
 
-	if exists && old.Source != r.Source && !r.AllowNewSource {
+	if exists && old.Source != request.Source && !request.AllowNewSource {
 		return &Error{
 			Reason:  apierr.SyncSourceChanged,
 			Field:   "source",
-			Value:   r.Source,
-			Message: fmt.Sprintf("the sync %q last copied from the database %q, not from %q", r.Name, old.Source, r.Source),
+			Value:   request.Source,
+			Message: fmt.Sprintf("the sync %q last copied from the database %q, not from %q", request.Name, old.Source, request.Source),
 			Fix:     "connect to the right database, or confirm that the sync has moved",
 		}
 	}
-	if len(r.Shapes) == 0 && len(old.Shapes) > 0 {
+	if len(request.Shapes) == 0 && len(old.Shapes) > 0 {
 		return &Error{
 			Reason:  apierr.SyncConflict,
 			Field:   "shapes",
-			Message: fmt.Sprintf("the sync %q manages shapes, and the registration has none", r.Name),
-			Fix:     fmt.Sprintf(`name its shapes, or end it with "pemba sync remove %s"`, r.Name),
+			Message: fmt.Sprintf("the sync %q manages shapes, and the registration has none", request.Name),
+			Fix:     fmt.Sprintf(`name its shapes, or end it with "pemba sync remove %s"`, request.Name),
 		}
 	}
 
 	// Keep the shapes that this registration omits. If they were dropped silently, nobody would notice that
 	// their revocations are no longer synced.
-	entry := Sync{Shapes: sortedSet(old.Shapes, r.Shapes), Queries: map[string]SyncQuery{}, MaxAge: r.MaxAge, Source: r.Source}
+	entry := Sync{Shapes: sortedSet(old.Shapes, request.Shapes), Queries: map[string]SyncQuery{}, MaxAge: request.MaxAge, Source: request.Source}
 	maps.Copy(entry.Queries, old.Queries)
-	maps.Copy(entry.Queries, r.Queries)
-	entry.release(slices.DeleteFunc(old.ReleasedShapes, func(shape string) bool { return len(r.Shapes) > 0 && !slices.Contains(r.Shapes, shape) }))
-	return t.manage(r.Name, entry)
+	maps.Copy(entry.Queries, request.Queries)
+	entry.release(slices.DeleteFunc(old.ReleasedShapes, func(shape string) bool { return len(request.Shapes) > 0 && !slices.Contains(request.Shapes, shape) }))
+	return t.manage(request.Name, entry)
 }
 
 // sortedSet returns the sorted union of the lists, without duplicates.
@@ -422,9 +422,9 @@ func (s Syncs) change(ctx context.Context, by Caller, change syncChange) (token 
 }
 
 // command returns a command that applies the change, and that fails if the tenant's syncs have changed since
-// v.
-func (change *syncChange) command(v store.View, by Caller, now int64) (store.Command, error) {
-	table, err := syncsOf(v)
+// view.
+func (change *syncChange) command(view store.View, by Caller, now int64) (store.Command, error) {
+	table, err := syncsOf(view)
 	if err != nil {
 		return store.Command{}, err
 	}
@@ -432,7 +432,7 @@ func (change *syncChange) command(v store.View, by Caller, now int64) (store.Com
 		return store.Command{}, err
 	}
 
-	before, _, _ := v.Record(syncTableRecord)
+	before, _, _ := view.Record(syncTableRecord)
 	after, err := json.Marshal(table)
 	if err != nil {
 		return store.Command{}, internal(err)
@@ -440,12 +440,12 @@ func (change *syncChange) command(v store.View, by Caller, now int64) (store.Com
 
 	c := store.Command{
 		Kind:          store.KindWrite,
-		Tenant:        v.Tenant(),
-		Incarnation:   v.Incarnation(),
+		Tenant:        view.Tenant(),
+		Incarnation:   view.Incarnation(),
 		Actor:         by.Name,
 		Address:       by.Address,
 		Reason:        by.Reason,
-		Preconditions: []store.Precondition{{Kind: store.PreRecordUnchanged, Record: syncTableRecord, Since: v.Revision()}},
+		Preconditions: []store.Precondition{{Kind: store.PreRecordUnchanged, Record: syncTableRecord, Since: view.Revision()}},
 		Records: []store.RecordUpdate{
 			// Delete a record that never exists. The audit trail lists the keys of deleted records, so this
 			// is a way to record the action.
@@ -465,7 +465,7 @@ func (change *syncChange) command(v store.View, by Caller, now int64) (store.Com
 
 	// Start the sync's age at zero only on its first registration. If every registration reset the age, a
 	// sync process that keeps restarting would look up to date.
-	_, _, hasReport := v.Record(reportKey(change.name))
+	_, _, hasReport := view.Record(reportKey(change.name))
 	if hasShapes := len(table[change.name].Shapes) > 0; hasShapes != hasReport {
 		update := store.RecordUpdate{Key: reportKey(change.name), Delete: true}
 		if hasShapes {

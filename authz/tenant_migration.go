@@ -62,10 +62,10 @@ type MigrationWrite struct {
 
 // WriteMigration writes to a tenant that was created with RestoreRequest.MigrationRunID. It is safe to retry.
 //
-// The parts of w are applied separately. A part fails with the case "restore_conflict" if another client has
+// The parts of the write are applied separately. A part fails with the case "restore_conflict" if another client has
 // written to the tenant by then, or if another run has taken over.
-func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, w MigrationWrite) error {
-	if err := checkRunID("run_id", w.RunID); err != nil {
+func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, write MigrationWrite) error {
+	if err := checkRunID("run_id", write.RunID); err != nil {
 		return err
 	}
 
@@ -74,12 +74,12 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, w MigrationWrit
 		return err
 	}
 	current, _, hasMarker := v.Record(store.MigrationRecord)
-	if !hasMarker || (string(current) != w.RunID && !w.TakeOver) {
+	if !hasMarker || (string(current) != write.RunID && !write.TakeOver) {
 		return migrationEnded(tn.name.shown)
 	}
 
 	fenced := tn.Retrying()
-	if string(current) != w.RunID {
+	if string(current) != write.RunID {
 		// Take over from the other run. This write is fenced with that run's ID.
 		fenced.log.migrationRunID = string(current)
 		_, err := fenced.log.propose(ctx, store.Command{
@@ -89,16 +89,16 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, w MigrationWrit
 			Actor:       by.Name,
 			Address:     by.Address,
 			Reason:      by.Reason,
-			Records:     []store.RecordUpdate{{Key: store.MigrationRecord, Value: []byte(w.RunID)}},
+			Records:     []store.RecordUpdate{{Key: store.MigrationRecord, Value: []byte(write.RunID)}},
 		})
 		if err != nil {
 			return err
 		}
 	}
-	fenced.log.migrationRunID = w.RunID
+	fenced.log.migrationRunID = write.RunID
 
-	if w.Schema != "" {
-		if _, _, err := fenced.Schemas().Write(ctx, by, WriteSchemaRequest{Source: w.Schema, SkipUnchanged: true, AllowUnusedValues: true}); err != nil {
+	if write.Schema != "" {
+		if _, _, err := fenced.Schemas().Write(ctx, by, WriteSchemaRequest{Source: write.Schema, SkipUnchanged: true, AllowUnusedValues: true}); err != nil {
 			return err
 		}
 	}
@@ -106,15 +106,15 @@ func (tn *Tenant) WriteMigration(ctx context.Context, by Caller, w MigrationWrit
 	switch {
 	case isOpenFGAStore(v):
 		st := OpenFGAStore{fenced}
-		_, err = st.importPart(ctx, by, OpenFGAImportRequest{Model: w.Model, Assertions: w.Assertions, Writes: w.Writes, Deletes: w.Deletes})
+		_, err = st.importPart(ctx, by, OpenFGAImportRequest{Model: write.Model, Assertions: write.Assertions, Writes: write.Writes, Deletes: write.Deletes})
 		return err
-	case w.Model != nil:
+	case write.Model != nil:
 		return &Error{Reason: apierr.InvalidField, Field: "model", Message: "the tenant is not an OpenFGA store", Fix: "send a schema instead"}
-	case len(w.Writes)+len(w.Deletes) == 0:
+	case len(write.Writes)+len(write.Deletes) == 0:
 		return nil
 	}
-	_, err = fenced.Write(ctx, by, WriteRequest{Updates: updatesOf(w.Deletes, w.Writes, Touch)})
-	return openFGAWriteError(err, len(w.Deletes))
+	_, err = fenced.Write(ctx, by, WriteRequest{Updates: updatesOf(write.Deletes, write.Writes, Touch)})
+	return openFGAWriteError(err, len(write.Deletes))
 }
 
 // replicateForMigration is like replicate, but adds the precondition that the tenant's store.MigrationRecord

@@ -51,20 +51,20 @@ type RestoreRequest struct {
 // BeginRestore creates a tenant that stays closed to normal requests until FinishRestore is called. A closed
 // tenant can only be deleted, or filled by Import or OpenFGAStores.Import with Restoring set. After an
 // interruption, BeginRestore can be retried with the same source.
-func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest) error {
-	tn, err := s.openNew(ctx, r.Tenant)
+func (s *Service) BeginRestore(ctx context.Context, by Caller, request RestoreRequest) error {
+	tn, err := s.openNew(ctx, request.Tenant)
 	switch {
 	case err != nil:
 		return err
-	case r.Source == "" || !validImportID(r.Source):
+	case request.Source == "" || !validImportID(request.Source):
 		return &Error{
 			Reason:  apierr.InvalidField,
 			Field:   "source",
-			Value:   r.Source,
+			Value:   request.Source,
 			Message: "invalid source",
 			Fix:     fmt.Sprintf("use 1 to %d letters, digits, '-', '_', '.' and ':'", maxImportID),
 		}
-	case !r.Constraints.IsEmpty() && (r.Schema == "" || r.OpenFGAStore != nil):
+	case !request.Constraints.IsEmpty() && (request.Schema == "" || request.OpenFGAStore != nil):
 		return &Error{
 			Reason:  apierr.InvalidField,
 			Field:   "constraints",
@@ -73,7 +73,7 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 		}
 	}
 
-	records, err := tn.restoredRecords(ctx, by, &r)
+	records, err := tn.restoredRecords(ctx, by, &request)
 	if err != nil {
 		return err
 	}
@@ -110,62 +110,62 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 	})
 	if hasReason(err, apierr.PreconditionFailed) {
 		// An earlier call has begun the restore. It must have had the same source.
-		_, err = closed.restoredView(ctx, r.Source)
+		_, err = closed.restoredView(ctx, request.Source)
 	}
 	return err
 }
 
-// restoredRecords returns the records that a restored tenant starts with. If r has a schema, it also checks that
+// restoredRecords returns the records that a restored tenant starts with. If the request has a schema, it also checks that
 // the schema compiles, and that the tenant would stay within its quota.
-func (tn *Tenant) restoredRecords(ctx context.Context, by Caller, r *RestoreRequest) ([]store.RecordUpdate, error) {
-	records := []store.RecordUpdate{{Key: restoreRecord, Value: []byte(r.Source)}}
-	if r.MigrationRunID != "" {
-		if err := checkRunID("migration_run_id", r.MigrationRunID); err != nil {
+func (tn *Tenant) restoredRecords(ctx context.Context, by Caller, request *RestoreRequest) ([]store.RecordUpdate, error) {
+	records := []store.RecordUpdate{{Key: restoreRecord, Value: []byte(request.Source)}}
+	if request.MigrationRunID != "" {
+		if err := checkRunID("migration_run_id", request.MigrationRunID); err != nil {
 			return nil, err
 		}
-		records = append(records, store.RecordUpdate{Key: store.MigrationRecord, Value: []byte(r.MigrationRunID)})
+		records = append(records, store.RecordUpdate{Key: store.MigrationRecord, Value: []byte(request.MigrationRunID)})
 	}
 
-	if len(r.Tokens) > 0 {
-		record, err := predecessorsOf(r.Tokens)
+	if len(request.Tokens) > 0 {
+		record, err := predecessorsOf(request.Tokens)
 		if err != nil {
 			return nil, err
 		}
 		records = append(records, store.RecordUpdate{Key: store.PredecessorsRecord, Value: record})
 	}
 
-	if r.OpenFGAStore != nil {
-		record, err := r.OpenFGAStore.record()
+	if request.OpenFGAStore != nil {
+		record, err := request.OpenFGAStore.record()
 		if err != nil {
 			return nil, err
 		}
 		records = append(records, record)
 	}
 
-	if len(r.Syncs) > 0 {
-		syncs, err := restoredSyncRecords(r.Syncs, tn.service.now())
+	if len(request.Syncs) > 0 {
+		syncs, err := restoredSyncRecords(request.Syncs, tn.service.now())
 		if err != nil {
 			return nil, err
 		}
 		records = append(records, syncs...)
 	}
 
-	if r.Schema == "" {
+	if request.Schema == "" {
 		return records, nil
 	}
-	constraints, err := newConstraintChange(Constraints{}, &r.Constraints)
+	constraints, err := newConstraintChange(Constraints{}, &request.Constraints)
 	if err != nil {
 		return nil, err
 	}
-	size, err := tn.service.compiler.compiledSize(ctx, r.Schema, constraints.next)
+	size, err := tn.service.compiler.compiledSize(ctx, request.Schema, constraints.next)
 	if err != nil {
 		return nil, err
 	}
 
-	records = append(records, store.RecordUpdate{Key: store.SchemaRecord, Value: []byte(r.Schema)})
+	records = append(records, store.RecordUpdate{Key: store.SchemaRecord, Value: []byte(request.Schema)})
 	records = append(records, constraints.records()...)
-	if r.OpenFGAStore == nil {
-		first, err := tn.Schemas().versionRecord(ctx, 1, by, r.Schema, constraints.next)
+	if request.OpenFGAStore == nil {
+		first, err := tn.Schemas().versionRecord(ctx, 1, by, request.Schema, constraints.next)
 		if err != nil {
 			return nil, err
 		}

@@ -235,8 +235,8 @@ func (tn *Tenant) writeCommand(ctx context.Context, by Caller, r WriteRequest) (
 	return tn.writeCommandAt(ctx, v, by, r)
 }
 
-// writeCommandAt is like writeCommand, but validates r against the schema of the given view.
-func (tn *Tenant) writeCommandAt(ctx context.Context, view store.View, by Caller, r WriteRequest) (command store.Command, err error) {
+// writeCommandAt is like writeCommand, but validates the request against the schema of the given view.
+func (tn *Tenant) writeCommandAt(ctx context.Context, view store.View, by Caller, request WriteRequest) (command store.Command, err error) {
 	command = store.Command{
 		Kind:        store.KindWrite,
 		Tenant:      tn.name.stored,
@@ -244,26 +244,26 @@ func (tn *Tenant) writeCommandAt(ctx context.Context, view store.View, by Caller
 		Actor:       by.Name,
 		Address:     by.Address,
 		Reason:      by.Reason,
-		RequestID:   r.RequestID,
-		Updates:     r.Updates,
+		RequestID:   request.RequestID,
+		Updates:     request.Updates,
 	}
 
 	// Fill in the whole command before validating it. If validation fails, earlierOutcome needs the complete
 	// command to recognize a retry.
-	command.Preconditions, err = convertPreconditions(r.Preconditions)
+	command.Preconditions, err = convertPreconditions(request.Preconditions)
 	if err != nil {
 		return command, err
 	}
-	command.Preconditions = append(command.Preconditions, r.storePreconditions...)
-	if r.Metadata != "" {
-		command.Records = []store.RecordUpdate{{Key: store.MetadataRecord, Value: []byte(r.Metadata)}}
+	command.Preconditions = append(command.Preconditions, request.storePreconditions...)
+	if request.Metadata != "" {
+		command.Records = []store.RecordUpdate{{Key: store.MetadataRecord, Value: []byte(request.Metadata)}}
 	}
 
 	// Deletions are allowed even if the tenant is over its quota. Classify the write before adding the fence
 	// record. That record would count as new data, and would block a sync's deletions.
-	isFencedDeletion := r.SyncFence.Name != "" && !command.AddsData()
-	if r.SyncFence.Name != "" {
-		r.SyncFence.addTo(&command)
+	isFencedDeletion := request.SyncFence.Name != "" && !command.AddsData()
+	if request.SyncFence.Name != "" {
+		request.SyncFence.addTo(&command)
 	}
 
 	tn.chargeRequest(ctx)
@@ -275,20 +275,20 @@ func (tn *Tenant) writeCommandAt(ctx context.Context, view store.View, by Caller
 		return command, err
 	}
 	command.SchemaRevision = rev
-	command.Revokes = isFencedDeletion || onlyRevokes(g, view, r.Updates)
+	command.Revokes = isFencedDeletion || onlyRevokes(g, view, request.Updates)
 
-	if err := tn.validatePreconditions(ctx, g, r.Preconditions); err != nil {
+	if err := tn.validatePreconditions(ctx, g, request.Preconditions); err != nil {
 		return command, err
 	}
-	if err := tn.checkUpdatesAt(ctx, view, g, r.Updates, r.AllowOlderModels); err != nil {
+	if err := tn.checkUpdatesAt(ctx, view, g, request.Updates, request.AllowOlderModels); err != nil {
 		return command, err
 	}
 
 	if tenantname.Name(tn.name.stored).IsRestoring() && isOpenFGAStore(view) {
-		command.Records = append(command.Records, copiedShapeRecords(view, r.Updates)...)
+		command.Records = append(command.Records, copiedShapeRecords(view, request.Updates)...)
 	}
-	err = requireWriter(view, &command, r.SyncFence.Name)
-	if err != nil && slices.ContainsFunc(r.Updates, func(u Update) bool { return u.Op == Delete }) {
+	err = requireWriter(view, &command, request.SyncFence.Name)
+	if err != nil && slices.ContainsFunc(request.Updates, func(u Update) bool { return u.Op == Delete }) {
 		err = managersOf(view).withBanLinkWarning(g, err)
 	}
 	return command, err
@@ -499,29 +499,29 @@ func proposeError(err error) *Error {
 }
 
 // outcomeError converts the outcome of a failed command to an *Error.
-func outcomeError(o store.Outcome, c *store.Command) *Error {
-	e := &Error{Message: o.Code.String(), Err: o.Err()}
-	switch o.Code {
+func outcomeError(outcome store.Outcome, command *store.Command) *Error {
+	e := &Error{Message: outcome.Code.String(), Err: outcome.Err()}
+	switch outcome.Code {
 	case store.CodeAlreadyExists:
 		e.Reason = apierr.TupleAlreadyExists
-		e.Field = fmt.Sprintf("updates[%d].tuple", o.Index)
-		e.Value = o.Detail
-		e.Message = "tuple " + truncate(o.Detail) + " exists"
+		e.Field = fmt.Sprintf("updates[%d].tuple", outcome.Index)
+		e.Value = outcome.Detail
+		e.Message = "tuple " + truncate(outcome.Detail) + " exists"
 		e.Fix = "to replace it, use touch instead of create"
 	case store.CodeDiffers:
 		e.Reason = apierr.TupleConditionMismatch
-		e.Field = fmt.Sprintf("updates[%d].tuple", o.Index)
-		e.Value = o.Detail
-		e.Message = "tuple " + truncate(o.Detail) + " exists with another condition"
+		e.Field = fmt.Sprintf("updates[%d].tuple", outcome.Index)
+		e.Value = outcome.Detail
+		e.Message = "tuple " + truncate(outcome.Detail) + " exists with another condition"
 		e.Fix = "delete it first"
 	case store.CodeAbsent:
 		e.Reason = apierr.TupleNotFound
-		e.Field = fmt.Sprintf("updates[%d].tuple", o.Index)
-		e.Value = o.Detail
-		e.Message = "tuple " + truncate(o.Detail) + " does not exist"
+		e.Field = fmt.Sprintf("updates[%d].tuple", outcome.Index)
+		e.Value = outcome.Detail
+		e.Message = "tuple " + truncate(outcome.Detail) + " does not exist"
 		e.Fix = `to accept that, set on_missing to "ignore"`
 	case store.CodeNotSingle, store.CodeCycle, store.CodeTooDeep:
-		return rejectedUpdate(o.Code, o.Index, c.Updates[o.Index].Tuple)
+		return rejectedUpdate(outcome.Code, outcome.Index, command.Updates[outcome.Index].Tuple)
 	case store.CodeTooManyFollowed:
 		return &Error{
 			Reason:  apierr.ConstraintViolation,
@@ -531,70 +531,70 @@ func outcomeError(o store.Outcome, c *store.Command) *Error {
 			Message: "the acyclic relations lead upwards from these tuples through too many objects for one write",
 		}
 	case store.CodePrecondition:
-		if o.Index < len(c.Preconditions) {
-			if name, isFence := strings.CutPrefix(c.Preconditions[o.Index].Record, fencePrefix); isFence {
+		if outcome.Index < len(command.Preconditions) {
+			if name, isFence := strings.CutPrefix(command.Preconditions[outcome.Index].Record, fencePrefix); isFence {
 				return fencedError(name)
 			}
 		}
 		e.Reason = apierr.PreconditionFailed
-		e.Field = fmt.Sprintf("preconditions[%d]", o.Index)
-		e.Message = fmt.Sprintf("precondition %d failed: %s", o.Index, o.Detail)
+		e.Field = fmt.Sprintf("preconditions[%d]", outcome.Index)
+		e.Message = fmt.Sprintf("precondition %d failed: %s", outcome.Index, outcome.Detail)
 		e.Fix = "reread the data, and retry if the write still applies"
 	case store.CodeFactsChanged:
 		// Clients do not see this error, because writeAuthorized retries.
 		e.Reason = apierr.WriteConflict
 	case store.CodeHorizon:
 		e.Reason = apierr.ConsistencyTokenExpired
-		e.Field = fmt.Sprintf("preconditions[%d].since", o.Index)
+		e.Field = fmt.Sprintf("preconditions[%d].since", outcome.Index)
 		e.Fix = "read again and use the token of that response"
 	case store.CodeShapeInUse:
 		e.Reason = apierr.SchemaOrphansTuples
 		e.Field = "schema"
-		e.Value = o.Detail
-		e.Message = "the new schema does not allow stored tuples: " + o.Detail
+		e.Value = outcome.Detail
+		e.Message = "the new schema does not allow stored tuples: " + outcome.Detail
 		e.Fix = "delete these tuples first, or keep the subject types of the relation"
 	case store.CodeTenantExists:
 		e.Reason = apierr.TenantAlreadyExists
 		e.Field = "tenant"
-		e.Value = c.Tenant
-		e.Message = fmt.Sprintf("tenant %q exists already", truncate(c.Tenant))
+		e.Value = command.Tenant
+		e.Message = fmt.Sprintf("tenant %q exists already", truncate(command.Tenant))
 		e.Fix = "use the existing one or another name"
 	case store.CodeTenantUnknown, store.CodeTenantIncarnation:
-		return unknownTenant(c.Tenant)
+		return unknownTenant(command.Tenant)
 	case store.CodeRequestReused:
 		e.Reason = apierr.RequestIDReused
 		e.Field = "request_id"
-		e.Value = c.RequestID
+		e.Value = command.RequestID
 		e.Fix = "use a new request ID for each different write"
 	case store.CodeRequestTooOld:
 		e.Reason = apierr.RequestIDExpired
 		e.Field = "request_id"
-		e.Value = c.RequestID
-		e.Message = "the request id is too old (" + o.Detail + ")"
+		e.Value = command.RequestID
+		e.Message = "the request id is too old (" + outcome.Detail + ")"
 		e.Fix = "it is no longer known whether the write took effect; read the data to find out"
 	case store.CodeRequestInFuture:
 		e.Reason = apierr.RequestIDInFuture
 		e.Field = "request_id"
-		e.Value = c.RequestID
-		e.Message = "the request id is from the future (" + o.Detail + ")"
+		e.Value = command.RequestID
+		e.Message = "the request id is from the future (" + outcome.Detail + ")"
 		e.Fix = "check the clocks of the client and of the servers"
 	case store.CodeInvalid:
 		e.Reason = apierr.InvalidRequest
 		e.Detail = apierr.Case("invalid_write")
-		e.Message = o.Detail
+		e.Message = outcome.Detail
 	case store.CodeTooManyReplaced:
 		e.Reason = apierr.LimitExceeded
 		e.Detail = apierr.LimitName("replaced_tuples")
 		e.Limit = store.MaxReplaced
-		e.Field = fmt.Sprintf("updates[%d].tuple", o.Index)
-		e.Message = "the write would replace " + o.Detail
+		e.Field = fmt.Sprintf("updates[%d].tuple", outcome.Index)
+		e.Message = "the write would replace " + outcome.Detail
 		e.Fix = "replace fewer relations at a time, or delete their tuples by filter first"
 	case store.CodeExhausted:
 		e.Reason = apierr.CapacityExceeded
-		e.Message = o.Detail
+		e.Message = outcome.Detail
 		e.Fix = "delete tuples, which is always possible; their space is free when no readable revision contains them"
 	default:
-		return internal(o.Err())
+		return internal(outcome.Err())
 	}
 	return e
 }

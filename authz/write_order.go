@@ -83,7 +83,7 @@ type OrderedUpdate struct {
 }
 
 // OrderUpdates validates the updates and orders them, at the latest view. It writes nothing.
-func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, error) {
+func (tn *Tenant) OrderUpdates(ctx context.Context, request OrderRequest) (*Order, error) {
 	view, err := tn.view(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
@@ -93,12 +93,12 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 
 	// Use the schema that will be in effect when the updates are written.
 	var g *graph.Graph
-	hasNewSchema := r.Schema != ""
+	hasNewSchema := request.Schema != ""
 	if hasNewSchema {
 		if err := PrivilegesOf(ctx).requireIn(view.Tenant(), ScopeSchema, "ordering updates for a new schema"); err != nil {
 			return nil, err
 		}
-		next, err := tn.service.compiler.compileCandidate(ctx, r.Schema, Constraints{})
+		next, err := tn.service.compiler.compileCandidate(ctx, request.Schema, Constraints{})
 		if err != nil {
 			return nil, err
 		}
@@ -121,7 +121,7 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err := prepareDependencies(ctx, tn.service.scheduler, g); err != nil {
 		return nil, err
 	}
-	check, err := tn.updateCheck(ctx, view, g, r.Updates, r.AllowOlderModels)
+	check, err := tn.updateCheck(ctx, view, g, request.Updates, request.AllowOlderModels)
 	if err != nil {
 		return nil, err
 	}
@@ -137,8 +137,8 @@ func (tn *Tenant) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 
 	// Validate each update, and find out what it would overwrite.
 	single := view.SingleRelations()
-	changes := make([]schema.TupleChange, len(r.Updates))
-	for i, u := range r.Updates {
+	changes := make([]schema.TupleChange, len(request.Updates))
+	for i, u := range request.Updates {
 		if err := t.yield(ctx); err != nil {
 			return nil, err
 		}

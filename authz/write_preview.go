@@ -55,17 +55,17 @@ type WritePreview struct {
 
 // PreviewWrite validates the updates as Write does, and reports who would gain or lose access if they were
 // applied to the latest view. It writes nothing. The limit argument bounds the duration of the analysis.
-func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time.Duration) (*WritePreview, error) {
+func (tn *Tenant) PreviewWrite(ctx context.Context, request PreviewRequest, limit time.Duration) (*WritePreview, error) {
 	view, g, err := tn.viewAndGraph(ctx, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
 	}
-	if err := tn.checkUpdatesAt(ctx, view, g, r.Updates, r.AllowOlderModels); err != nil {
+	if err := tn.checkUpdatesAt(ctx, view, g, request.Updates, request.AllowOlderModels); err != nil {
 		return nil, err
 	}
 
-	changes := make([]schema.TupleChange, len(r.Updates))
-	for i, u := range r.Updates {
+	changes := make([]schema.TupleChange, len(request.Updates))
+	for i, u := range request.Updates {
 		changes[i] = changeOf(u)
 	}
 	steps, err := tn.findOlderSteps(ctx, view, g, changes)
@@ -75,7 +75,7 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 
 	out := &WritePreview{Token: tn.log.token(view)}
 	query := impact.Query{Old: g, New: g}
-	query.Relation, err = privateMember(r.PrivatePermission, g)
+	query.Relation, err = privateMember(request.PrivatePermission, g)
 	if err != nil {
 		return nil, err
 	}
@@ -87,7 +87,7 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 	now := reading.Time()
 
 	// Express the updates as overrides, so that they can be evaluated without being written.
-	for i, u := range r.Updates {
+	for i, u := range request.Updates {
 		override := graph.Override{Tuple: u.Tuple, Effect: graph.EffectWrite}
 		switch _, exists := liveTuple(view, override.Key(), now); {
 		case u.Op == Replace:
@@ -124,7 +124,7 @@ func (tn *Tenant) PreviewWrite(ctx context.Context, r PreviewRequest, limit time
 
 	t := &task{scheduler: tn.service.scheduler}
 	defer t.release()
-	if err := requireConstraints(ctx, t, view, r.Updates); err != nil {
+	if err := requireConstraints(ctx, t, view, request.Updates); err != nil {
 		return nil, err
 	}
 

@@ -45,31 +45,31 @@ func (ms *membership) operateOnce(ctx context.Context, o Operation) (string, err
 }
 
 // perform implements Service.Operate.
-func (ms *membership) perform(ctx context.Context, o Operation) (string, error) {
+func (ms *membership) perform(ctx context.Context, operation Operation) (string, error) {
 	if err := ms.lockMembership(ctx); err != nil {
 		return "", err
 	}
 	defer ms.unlockMembership()
 
-	ms.operation.Store(&o)
+	ms.operation.Store(&operation)
 	defer ms.operation.Store(nil)
 
-	if o.Kind == Transfer {
-		return ms.transfer(ctx, o.ID)
+	if operation.Kind == Transfer {
+		return ms.transfer(ctx, operation.ID)
 	}
 
-	m, ok := ms.member(o.ID)
-	if !ok && o.Kind == Remove {
-		return "", ms.forget(o.ID)
+	m, ok := ms.member(operation.ID)
+	if !ok && operation.Kind == Remove {
+		return "", ms.forget(operation.ID)
 	}
 	if !ok {
-		return "", unknownNode(o.ID)
+		return "", unknownNode(operation.ID)
 	}
 
-	if o.ID == ms.cfg.NodeID && o.Kind != Promote {
+	if operation.ID == ms.cfg.NodeID && operation.Kind != Promote {
 		// A leader does not remove or demote itself. It transfers leadership and lets the next leader perform
 		// the operation.
-		if err := ms.checkQuorumWithout(m, o.Force); err != nil {
+		if err := ms.checkQuorumWithout(m, operation.Force); err != nil {
 			return "", err
 		}
 		if _, err := ms.transfer(ctx, ""); err != nil {
@@ -78,15 +78,15 @@ func (ms *membership) perform(ctx context.Context, o Operation) (string, error) 
 		return "", commitlog.NotProposed(ErrNotLeader) // the caller retries with the next leader
 	}
 
-	switch o.Kind {
+	switch operation.Kind {
 	case Remove:
-		return "", ms.remove(m, o.Force)
+		return "", ms.remove(m, operation.Force)
 	case Promote:
 		return "", ms.promote(ctx, m)
 	case Demote:
-		return "", ms.demote(m, o.Force)
+		return "", ms.demote(m, operation.Force)
 	}
-	return "", fmt.Errorf("unknown operation %q", o.Kind)
+	return "", fmt.Errorf("unknown operation %q", operation.Kind)
 }
 
 func unknownNode(id string) error {

@@ -69,37 +69,37 @@ type typedObject struct {
 
 var changeSearches = sync.Pool{New: func() any { return new(changeSearch) }}
 
-// IsUnchanged reports whether the subcheck c certainly has the same decision at v and at another revision, which
+// IsUnchanged reports whether the subcheck certainly has the same decision at the view and at another revision, which
 // must belong to a view of the same generation. It gives up and returns false after about budget lookups. The
 // second result is the number of lookups that it made.
 //
-// c and subjects must come from a query for which Resolved.IsStored is true.
-func (g *Graph) IsUnchanged(v *store.View, revision uint64, c Subcheck, subjects []ResolvedSubject, budget int) (ok bool, cost int) {
+// The subcheck and subjects must come from a query for which Resolved.IsStored is true.
+func (g *Graph) IsUnchanged(view *store.View, revision uint64, subcheck Subcheck, subjects []ResolvedSubject, budget int) (ok bool, cost int) {
 	// The store cannot tell when a change happened, only whether it came after a revision. So a change that is
 	// newer than both revisions may cause a needless walk.
-	since := min(revision, v.Revision())
-	if revision == v.Revision() || v.LastTupleChange() <= since {
+	since := min(revision, view.Revision())
+	if revision == view.Revision() || view.LastTupleChange() <= since {
 		return true, 0
 	}
 
-	delta, ok := v.DeltaAfter(since)
-	depends, isKnown := g.dependencies(c.Program, subjects)
+	delta, ok := view.DeltaAfter(since)
+	depends, isKnown := g.dependencies(subcheck.Program, subjects)
 	if !ok || !isKnown {
 		return false, 0
 	}
 
-	s := changeSearches.Get().(*changeSearch)
-	defer changeSearches.Put(s)
-	s.reset(subjects)
+	finder := changeSearches.Get().(*changeSearch)
+	defer changeSearches.Put(finder)
+	finder.reset(subjects)
 
 	// The subjects' groups can rule out changes to other people's groups.
 	needsGroups := slices.ContainsFunc(depends.shapes, func(d dependency) bool {
-		return d.leadsTo != 0 && !d.mattersToAll && v.LastChange(d.id) > since
+		return d.leadsTo != 0 && !d.mattersToAll && view.LastChange(d.id) > since
 	})
 	hasGroups := false
 	if needsGroups {
 		// The groups are optional, so they get only a part of the budget.
-		hasGroups, cost = s.findGroups(v, delta, depends.memberships, budget/4)
+		hasGroups, cost = finder.findGroups(view, delta, depends.memberships, budget/4)
 	}
 
 	// Collect the changes that would matter on a reachable object (condition 2 above).
@@ -109,31 +109,31 @@ func (g *Graph) IsUnchanged(v *store.View, revision uint64, c Subcheck, subjects
 		switch {
 		case cost > budget:
 			return false, cost
-		case v.LastChange(d.id) <= since:
+		case view.LastChange(d.id) <= since:
 			// No tuple of this shape has changed.
 		case d.mattersToAll || (isFollowed && !hasGroups):
-			s.changes = append(s.changes, change{d.objectType, d.id, 0})
+			finder.changes = append(finder.changes, change{d.objectType, d.id, 0})
 		default:
-			cost += len(s.names) / shapesPerLookup
-			for _, name := range s.names {
+			cost += len(finder.names) / shapesPerLookup
+			for _, name := range finder.names {
 				if name.typ != d.typ {
 					continue
 				}
 				cost++
 				if delta.HasSubject(name.id, d.id) {
-					s.changes = append(s.changes, change{d.objectType, d.id, name.id})
+					finder.changes = append(finder.changes, change{d.objectType, d.id, name.id})
 				}
 			}
 		}
 	}
 
-	s.findFollowed(depends.shapes)
+	finder.findFollowed(depends.shapes)
 	// A pooled search must not keep the graph in memory.
-	defer clear(s.followed)
+	defer clear(finder.followed)
 
 	// Find out whether the checked object reaches any of the changes (condition 1).
-	start := typedObject{g.programs[c.Program].typ, c.Object}
-	mayReach, searched := s.mayReachChange(v, delta, start, budget-cost)
+	start := typedObject{g.programs[subcheck.Program].typ, subcheck.Object}
+	mayReach, searched := finder.mayReachChange(view, delta, start, budget-cost)
 	return !mayReach, cost + searched
 }
 

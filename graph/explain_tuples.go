@@ -190,15 +190,15 @@ type topEdges struct {
 	rest string
 }
 
-// topEdges returns the tuples to show for e, a subexpression in the atom's definition. Any expression other
+// topEdges returns the tuples to show for expr, a subexpression in the atom's definition. Any expression other
 // than an arrow selects the atom's own tuples.
-func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
-	if t, known := x.tops[part{a, e}]; known {
+func (x *explainer) topEdges(a atom, expr schema.Expr, depth int) *topEdges {
+	if t, known := x.tops[part{a, expr}]; known {
 		return t
 	}
 
 	t := &topEdges{}
-	arrow, isArrow := e.(*schema.Arrow)
+	arrow, isArrow := expr.(*schema.Arrow)
 	c := chooser{x: x, isMin: isArrow && arrow.All}
 	offer := func(read tupleSetReader) {
 		if isArrow {
@@ -234,7 +234,7 @@ func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 		t.rest = noteReadLimit
 	}
 
-	x.tops[part{a, e}] = t
+	x.tops[part{a, expr}] = t
 	return t
 }
 

@@ -236,36 +236,36 @@ func (g *Graph) resolveChunk(ctx context.Context, v *store.View, qs []Query, out
 	return n
 }
 
-// seek starts the fast path for resolving q. It prepares one lookup key for the object, followed by one for
-// each subject, and returns the number of keys. Any earlier query in r is overwritten.
+// seek starts the fast path for resolving a query. It prepares one lookup key for the object, followed by one for
+// each subject, and returns the number of keys. Any earlier query in resolved is overwritten.
 //
 // The fast path handles only ordinary queries, which have few subjects, no contextual tuples, and only names
 // that the schema defines. For any other query, seek returns 0 and the caller must call g.resolve.
-func (g *Graph) seek(v *store.View, q *Query, r *Resolved, keys []store.ObjectKey) int {
-	n := len(q.Subjects)
-	if n == 0 || n > min(maxInline, len(keys)-1) || q.hasContextual() || q.Object.ID == tuple.Wildcard {
+func (g *Graph) seek(view *store.View, query *Query, resolved *Resolved, keys []store.ObjectKey) int {
+	subjectCount := len(query.Subjects)
+	if subjectCount == 0 || subjectCount > min(maxInline, len(keys)-1) || query.hasContextual() || query.Object.ID == tuple.Wildcard {
 		return 0
 	}
 
-	typ, ok := g.typeIndex[q.Object.Type]
+	typ, ok := g.typeIndex[query.Object.Type]
 	if !ok {
 		return 0
 	}
-	program, ok := g.types[typ].relations[q.Permission]
+	program, ok := g.types[typ].relations[query.Permission]
 	if !ok {
 		return 0
 	}
 
-	v.Seek(&keys[0], g.types[typ].sym, q.Object.ID)
-	if r.isSpilled {
-		*r = Resolved{}
+	view.Seek(&keys[0], g.types[typ].sym, query.Object.ID)
+	if resolved.isSpilled {
+		*resolved = Resolved{}
 	}
 
-	for i := range q.Subjects {
-		s := &q.Subjects[i]
-		out := &r.inline[i]
-		if i > 0 && s.Type == q.Subjects[i-1].Type {
-			out.Type = r.inline[i-1].Type
+	for i := range query.Subjects {
+		s := &query.Subjects[i]
+		out := &resolved.inline[i]
+		if i > 0 && s.Type == query.Subjects[i-1].Type {
+			out.Type = resolved.inline[i-1].Type
 		} else {
 			out.Type, ok = g.typeIndex[s.Type]
 			if !ok {
@@ -285,17 +285,17 @@ func (g *Graph) seek(v *store.View, q *Query, r *Resolved, keys []store.ObjectKe
 		if s.IsWildcard() {
 			return 0
 		}
-		v.Seek(&keys[i+1], g.types[out.Type].sym, s.ID)
+		view.Seek(&keys[i+1], g.types[out.Type].sym, s.ID)
 	}
 
-	// The fields are set one by one, because overwriting all of r would cost as much as the lookups.
-	r.Program = program
-	r.n = int32(n)
-	r.Context = q.Context
-	r.Now = q.Now
-	r.Scheduler = q.Scheduler
-	r.limits = q.Limits.withDefaults()
-	return n + 1
+	// The fields are set one by one, because overwriting all of resolved would cost as much as the lookups.
+	resolved.Program = program
+	resolved.n = int32(subjectCount)
+	resolved.Context = query.Context
+	resolved.Now = query.Now
+	resolved.Scheduler = query.Scheduler
+	resolved.limits = query.Limits.withDefaults()
+	return subjectCount + 1
 }
 
 // finishResolve completes the fast path that g.seek started, using the IDs that were looked up. A subject

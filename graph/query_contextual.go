@@ -211,14 +211,14 @@ const maxUnpausedContext = 256
 // contextualPerPause is the number of contextual tuples and overrides that are resolved between two pauses.
 const contextualPerPause = 256
 
-// resolveContextual validates the contextual tuples and the overrides of q, and adds them to r.
-func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Query, r *Resolved) error {
-	if limit := r.limits.Contextual; len(q.Contextual) > limit {
+// resolveContextual validates the contextual tuples and the overrides of q, and adds them to resolved.
+func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Query, resolved *Resolved) error {
+	if limit := resolved.limits.Contextual; len(q.Contextual) > limit {
 		return &LimitError{Limit: LimitContextual, Max: limit, Used: len(q.Contextual)}
 	}
 
-	r.isSpilled = true
-	r.contextual = &contextual{byKey: map[contextualKey]*contextualTuple{}, sets: map[tupleSetID][]contextualTuple{}}
+	resolved.isSpilled = true
+	resolved.contextual = &contextual{byKey: map[contextualKey]*contextualTuple{}, sets: map[tupleSetID][]contextualTuple{}}
 	seen := map[tuple.Key]bool{}
 	for i := range len(q.Contextual) + len(q.Overrides) {
 		var o Override
@@ -235,26 +235,26 @@ func (g *Graph) resolveContextual(ctx context.Context, v store.View, q *Query, r
 		seen[o.Key()] = true
 
 		needsPause := len(o.Context) > maxUnpausedContext || (i+1)%contextualPerPause == 0
-		if needsPause && r.Scheduler != nil {
-			if err := r.Scheduler.Pause(ctx); err != nil {
+		if needsPause && resolved.Scheduler != nil {
+			if err := resolved.Scheduler.Pause(ctx); err != nil {
 				return err
 			}
 		}
 
-		if err := g.addContextual(v, o, r); err != nil {
+		if err := g.addContextual(v, o, resolved); err != nil {
 			return &ContextualError{Index: i, Tuple: o.Tuple, Err: err}
 		}
-		r.locals.addToIndex()
+		resolved.locals.addToIndex()
 	}
 
-	if err := checkContextual(ctx, v, q.Contextual, r.Scheduler); err != nil {
+	if err := checkContextual(ctx, v, q.Contextual, resolved.Scheduler); err != nil {
 		return err
 	}
 
 	// The slices have stopped growing, so pointers into them stay valid.
-	for set, tuples := range r.contextual.sets {
+	for set, tuples := range resolved.contextual.sets {
 		for i := range tuples {
-			r.contextual.byKey[contextualKey{set, tuples[i].subject}] = &tuples[i]
+			resolved.contextual.byKey[contextualKey{set, tuples[i].subject}] = &tuples[i]
 		}
 	}
 	return nil

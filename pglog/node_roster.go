@@ -114,15 +114,15 @@ func (n *Node) sendHeartbeats() {
 // share, and the list of changed tenants. The error wraps store.ErrNewerVersion if the node does not support
 // the database's feature level.
 func (n *Node) sendHeartbeat(ctx context.Context) error {
-	r := n.roster
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	roster := n.roster
+	roster.mu.Lock()
+	defer roster.mu.Unlock()
 
 	status, err := json.Marshal(n.ownStatus())
 	if err != nil {
 		return err
 	}
-	known := *r.last.Load()
+	known := *roster.last.Load()
 	if known.age() > forgottenAfter {
 		known.count = 0
 	}
@@ -135,7 +135,7 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 		&h.until, &c.isComplete, &c.tenants, &c.revisions, &w.Resets, &w.Time)
 	h.began, err = n.db.commit(ctx, n.db.shared, read,
 		`SELECT * FROM pemba_log.heartbeat($1, $2, $3, $4, $5, $6, $7, $8, $9), pemba_log.share_watermark($10, $11)`,
-		r.process, store.FeatureLevel, n.config.MemoryLimit, string(status), nodeLifetime, known.count, known.server, known.recovered, known.until, w.Resets, w.Time)
+		roster.process, store.FeatureLevel, n.config.MemoryLimit, string(status), nodeLifetime, known.count, known.server, known.recovered, known.until, w.Resets, w.Time)
 	if err != nil {
 		return fmt.Errorf("report to the table of nodes: %w", err)
 	}
@@ -150,13 +150,13 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 	if !c.isComplete || len(c.tenants) > 0 {
 		n.trail.hasNewEntries.Store(true)
 	}
-	r.last.Store(&h)
-	notify(r.beaten)
+	roster.last.Store(&h)
+	notify(roster.beaten)
 
-	r.hadStandby = r.hadStandby || hasStandby
+	roster.hadStandby = roster.hadStandby || hasStandby
 	n.alarms.Set(commitlog.AlarmDatabaseWritesLost, h.hasLoss,
 		`The database has lost acknowledged commits. Run "pemba database recover", and reapply the lost revocations.`)
-	n.alarms.Set(commitlog.AlarmNoSynchronousStandby, r.hadStandby && !hasStandby, "The database no longer has a synchronous standby, so a failover can lose "+
+	n.alarms.Set(commitlog.AlarmNoSynchronousStandby, roster.hadStandby && !hasStandby, "The database no longer has a synchronous standby, so a failover can lose "+
 		"acknowledged writes. Set synchronous_standby_names again. If the change is intended, restart the node.")
 	return nil
 }

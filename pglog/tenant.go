@@ -128,30 +128,30 @@ func (n *Node) awaitHead(ctx context.Context, tenant string) (head, error) {
 	}
 }
 
-// planChange computes the change that c makes to h. If store.Apply would reject c, it returns that code
+// planChange computes the change that a command makes to a head. If store.Apply would reject the command, it returns that code
 // instead.
 //
 // planChange has one extra rule: a tenant cannot exist while it is also being restored, because both would
 // share a head.
-func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
-	change := headChange{head: h, commands: []store.Command{c}}
-	if c.Kind == store.KindCreateTenant {
-		if h.exists() {
+func (l *Log) planChange(current head, command store.Command) (headChange, store.Code) {
+	change := headChange{head: current, commands: []store.Command{command}}
+	if command.Kind == store.KindCreateTenant {
+		if current.exists() {
 			return change, store.CodeTenantExists
 		}
-		if h.version == 0 {
+		if current.version == 0 {
 			// Read never fails.
 			_, _ = rand.Read(change.head.identity[:])
 		}
 
-		change.name = c.Tenant
+		change.name = command.Tenant
 		change.isFirst = true
-		change.commands = change.head.initCommands(c.FeatureLevel)
-		if c.Tenant != store.SystemTenant {
-			change.commands = append(change.commands, c)
+		change.commands = change.head.initCommands(command.FeatureLevel)
+		if command.Tenant != store.SystemTenant {
+			change.commands = append(change.commands, command)
 		}
 
-		for _, r := range c.Records {
+		for _, r := range command.Records {
 			if r.Key == store.StoreRecord {
 				change.storeRecord = r.Value
 			}
@@ -159,10 +159,10 @@ func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
 		return change, store.OK
 	}
 
-	oldName := c.Tenant
-	if c.Kind == store.KindOpenTenant {
-		oldName = tenantname.Name(c.Tenant).Restoring()
-		change.name = c.Tenant
+	oldName := command.Tenant
+	if command.Kind == store.KindOpenTenant {
+		oldName = tenantname.Name(command.Tenant).Restoring()
+		change.name = command.Tenant
 		// A restore writes this record after it creates the tenant, so read it from the restored data.
 		if v, err := l.store.View(oldName, 0); err == nil {
 			change.storeRecord, _, _ = v.Record(store.StoreRecord)
@@ -170,11 +170,11 @@ func (l *Log) planChange(h head, c store.Command) (headChange, store.Code) {
 	}
 
 	switch {
-	case h.name != oldName:
+	case current.name != oldName:
 		return change, store.CodeTenantUnknown
-	case c.Incarnation != 0 && c.Incarnation != h.tenantIncarnation:
+	case command.Incarnation != 0 && command.Incarnation != current.tenantIncarnation:
 		return change, store.CodeTenantIncarnation
-	case c.VerifiedAt != 0 && c.VerifiedAt != h.revision:
+	case command.VerifiedAt != 0 && command.VerifiedAt != current.revision:
 		// The head does not show which data later entries changed, so assume that any write breaks the
 		// precondition. This is stricter than store.Apply.
 		return change, store.CodePrecondition

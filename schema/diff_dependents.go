@@ -132,18 +132,18 @@ func (d *differ) fromCaveat(name string, m member) {
 	d.seeds[from] = append(d.seeds[from], seed{m, either})
 }
 
-// propagate computes the effects of c. If c reaches its own member through recursion, propagate may
-// also downgrade c.Kind to Changed.
+// propagate computes the effects of a change. If it reaches its own member through recursion, propagate may
+// also downgrade change.Kind to Changed.
 //
 // Each direction that reaches a member is passed on to the member's dependents, and is inverted on the
 // right side of an exclusion. If a member ends up with a single direction, all its operands either push
 // it in that direction or do not change. Its expression is therefore monotone in the change. The same
 // holds under recursion, because every step of the fixpoint iteration preserves the order, including
 // the iteration for the bounds of the well-founded model.
-func (d *differ) propagate(c *Change) {
-	c.Complete = true
-	from := member{c.Type, c.Name}
-	if c.Decl == DeclDefinition {
+func (d *differ) propagate(change *Change) {
+	change.Complete = true
+	from := member{change.Type, change.Name}
+	if change.Decl == DeclDefinition {
 		return
 	}
 
@@ -165,7 +165,7 @@ func (d *differ) propagate(c *Change) {
 		work = work[:len(work)-1]
 		d.effects += 1 + len(d.dependents[m])
 		if d.effects > maxEffectSteps {
-			c.Complete = false
+			change.Complete = false
 			break
 		}
 		for _, l := range d.dependents[m] {
@@ -173,26 +173,26 @@ func (d *differ) propagate(c *Change) {
 		}
 	}
 
-	// Through recursion, a change can affect its own member in the opposite direction. Correct c.Kind if so.
-	if !c.Complete {
+	// Through recursion, a change can affect its own member in the opposite direction. Correct change.Kind if so.
+	if !change.Complete {
 		directions[from] = either
 	}
-	if c.Kind != Added && c.Kind != Removed && c.Kind != kindOf(directions[from]) {
-		c.Kind = Changed
-		if c.Complete {
-			c.Text += "; it is recursive, so the effect on other objects may be the opposite"
+	if change.Kind != Added && change.Kind != Removed && change.Kind != kindOf(directions[from]) {
+		change.Kind = Changed
+		if change.Complete {
+			change.Text += "; it is recursive, so the effect on other objects may be the opposite"
 		}
 	}
-	if !c.Complete {
+	if !change.Complete {
 		return
 	}
 
 	for m, dir := range directions {
 		if m != from && d.inBoth(m) {
-			c.Effects = append(c.Effects, Effect{m.typ, m.name, kindOf(dir)})
+			change.Effects = append(change.Effects, Effect{m.typ, m.name, kindOf(dir)})
 		}
 	}
-	slices.SortFunc(c.Effects, func(a, b Effect) int {
+	slices.SortFunc(change.Effects, func(a, b Effect) int {
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name))
 	})
 }

@@ -70,52 +70,52 @@ func (e *NotAllowedError) Problem() string {
 	return fmt.Sprintf("%s %s %s", e.Field, QuoteWord(e.Value), e.Message)
 }
 
-// ExplainNotAllowed returns an error that explains why the schema does not allow t. It never returns nil, so
+// ExplainNotAllowed returns an error that explains why the schema does not allow a tuple. It never returns nil, so
 // call it only for a tuple that is known to be invalid.
-func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
-	object := s.Definition(t.Object.Type)
+func (s *Schema) ExplainNotAllowed(rejected tuple.Tuple) *NotAllowedError {
+	object := s.Definition(rejected.Object.Type)
 	if object == nil {
 		return &NotAllowedError{
 			Kind:    UnknownType,
 			Field:   "object.type",
-			Value:   t.Object.Type,
+			Value:   rejected.Object.Type,
 			Message: "is not a type of the schema",
-			Hint:    s.SuggestType(t.Object.Type),
+			Hint:    s.SuggestType(rejected.Object.Type),
 		}
 	}
 
-	r := object.Relation(t.Relation)
-	if r == nil {
+	relation := object.Relation(rejected.Relation)
+	if relation == nil {
 		return &NotAllowedError{
 			Kind:    UnknownRelation,
 			Field:   "relation",
-			Value:   t.Relation,
+			Value:   rejected.Relation,
 			Type:    object.Name,
 			Message: "is not a relation of " + object.Name,
-			Hint:    s.SuggestPublic(t.Relation, object),
+			Hint:    s.SuggestPublic(rejected.Relation, object),
 		}
 	}
-	if r.IsPermission() {
+	if relation.IsPermission() {
 		return &NotAllowedError{
 			Kind:    TupleOnPermission,
 			Field:   "relation",
-			Value:   t.Relation,
+			Value:   rejected.Relation,
 			Message: "is a permission and cannot have tuples",
 			Hint:    "write to one of its relations",
 		}
 	}
 
-	subject := s.Definition(t.Subject.Type)
+	subject := s.Definition(rejected.Subject.Type)
 	if subject == nil {
 		return &NotAllowedError{
 			Kind:    UnknownType,
 			Field:   "subject.type",
-			Value:   t.Subject.Type,
+			Value:   rejected.Subject.Type,
 			Message: "is not a type of the schema",
-			Hint:    s.SuggestType(t.Subject.Type),
+			Hint:    s.SuggestType(rejected.Subject.Type),
 		}
 	}
-	if name := t.Subject.Relation; name != "" && subject.Relation(name) == nil {
+	if name := rejected.Subject.Relation; name != "" && subject.Relation(name) == nil {
 		return &NotAllowedError{
 			Kind:    UnknownRelation,
 			Field:   "subject.relation",
@@ -126,18 +126,18 @@ func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
 		}
 	}
 
-	return s.subjectNotAllowed(object.Name+"#"+r.Name, r.Types, t)
+	return s.subjectNotAllowed(object.Name+"#"+relation.Name, relation.Types, rejected)
 }
 
-// subjectNotAllowed explains why a relation rejects the subject, caveat or expiry of t. The slice lists the
+// subjectNotAllowed explains why a relation rejects the subject, caveat or expiry of a tuple. The slice lists the
 // subject types that the relation accepts.
-func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t tuple.Tuple) *NotAllowedError {
+func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, rejected tuple.Tuple) *NotAllowedError {
 	var accepted []string
-	// matching collects the restrictions that match the subject of t, whatever their caveat and expiry.
+	// matching collects the restrictions that match the subject of the tuple, whatever their caveat and expiry.
 	var matching []TypeRestriction
 	for _, r := range types {
 		accepted = append(accepted, r.String())
-		if r.Type == t.Subject.Type && r.Relation == t.Subject.Relation && r.Wildcard == t.Subject.IsWildcard() {
+		if r.Type == rejected.Subject.Type && r.Relation == rejected.Subject.Relation && r.Wildcard == rejected.Subject.IsWildcard() {
 			matching = append(matching, r)
 		}
 	}
@@ -147,26 +147,26 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 		return &NotAllowedError{
 			Kind:    SubjectNotAccepted,
 			Field:   "subject",
-			Value:   t.Subject.String(),
+			Value:   rejected.Subject.String(),
 			Message: "is not a subject that " + relation + " accepts",
 			Hint:    "it " + accepts,
 		}
 	}
 
-	if t.Caveat != "" && !slices.ContainsFunc(s.Caveats, func(c *Caveat) bool { return c.Name == t.Caveat }) {
+	if rejected.Caveat != "" && !slices.ContainsFunc(s.Caveats, func(c *Caveat) bool { return c.Name == rejected.Caveat }) {
 		names := make([]string, len(s.Caveats))
 		for i, c := range s.Caveats {
 			names[i] = c.Name
 		}
 		slices.Sort(names)
-		hint := DidYouMean(t.Caveat, names)
+		hint := DidYouMean(rejected.Caveat, names)
 		if hint == "" {
 			hint = relation + " " + accepts
 		}
 		return &NotAllowedError{
 			Kind:    UnknownCaveat,
 			Field:   "caveat",
-			Value:   t.Caveat,
+			Value:   rejected.Caveat,
 			Message: "is not a caveat of the schema",
 			Hint:    hint,
 		}
@@ -175,13 +175,13 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 	err := &NotAllowedError{
 		Kind:    TraitsNotAccepted,
 		Field:   "caveat",
-		Value:   t.Caveat,
-		Message: relation + " " + traitsNotAllowed(matching, t),
+		Value:   rejected.Caveat,
+		Message: relation + " " + traitsNotAllowed(matching, rejected),
 		Hint:    "it " + accepts,
 	}
-	if t.Caveat == "" && !t.ExpireTime.IsZero() {
+	if rejected.Caveat == "" && !rejected.ExpireTime.IsZero() {
 		err.Field = "expiration"
-		err.Value = t.ExpireTime.String()
+		err.Value = rejected.ExpireTime.String()
 	}
 	return err
 }

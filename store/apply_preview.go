@@ -22,30 +22,30 @@ type Preview struct {
 	Bytes int
 }
 
-// Preview performs a dry run of the write c. It blocks while another write is in progress.
+// Preview performs a dry run of the write command. It blocks while another write is in progress.
 //
 // A dry run cannot use the tenant's budget for long scans. A precondition that would need that budget fails
 // with CodeHorizon.
-func (s *Store) Preview(c *Command) Preview {
-	if c.Kind != KindWrite || c.checkBounds() != nil {
+func (s *Store) Preview(command *Command) Preview {
+	if command.Kind != KindWrite || command.checkBounds() != nil {
 		return Preview{Outcome: Outcome{Code: CodeInvalid}}
 	}
 
-	p := Preview{Bytes: len(c.appendBody(nil)) + len(c.Reason)}
+	p := Preview{Bytes: len(command.appendBody(nil)) + len(command.Reason)}
 	var q *request
-	if c.RequestID != "" {
-		q = c.request()
+	if command.RequestID != "" {
+		q = command.request()
 	}
 
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 
 	next := *s.state.Load()
-	if c.Time != 0 {
-		next.time = max(c.Time, next.watermark.Time)
+	if command.Time != 0 {
+		next.time = max(command.Time, next.watermark.Time)
 	}
 	a := applier{store: s, state: &next, rev: next.revision}
-	ts, fail := a.tenant(c)
+	ts, fail := a.tenant(command)
 	if fail != nil {
 		return Preview{Outcome: *fail}
 	}
@@ -67,10 +67,10 @@ func (s *Store) Preview(c *Command) Preview {
 		}
 	}
 
-	_, _, p.Outcome = a.check(g, c)
-	p.EndsMigration = a.endsMigration(g, c)
-	p.compareTuples(g, c.Updates)
-	p.compareRecords(g, c.Records, next.revision)
+	_, _, p.Outcome = a.check(g, command)
+	p.EndsMigration = a.endsMigration(g, command)
+	p.compareTuples(g, command.Updates)
+	p.compareRecords(g, command.Records, next.revision)
 	return p
 }
 

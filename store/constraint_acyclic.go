@@ -464,11 +464,11 @@ func (h *liveHierarchy) stored(typ *liveType, key objectRelation) (subject Objec
 	return subject
 }
 
-// checkAcyclic returns a failed outcome if an update in c would violate an acyclic relation. c must have
+// checkAcyclic returns a failed outcome if an update would violate an acyclic relation. The command must have
 // passed checkSingle. Tuples that already exist are skipped. This lets a retried write succeed even if the
 // hierarchy has changed in the meantime.
-func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
-	single := a.singleAfter(g, c)
+func (a *applier) checkAcyclic(g *generation, command *Command) Outcome {
+	single := a.singleAfter(g, command)
 	if len(single) == 0 || !single.HasAcyclic() {
 		return Outcome{}
 	}
@@ -476,7 +476,7 @@ func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
 	// Skip the check for replicas and restores. They receive the tuples in different batches than the
 	// original writes used, so they could exceed a limit on valid data. A restore is instead verified with
 	// NotAcyclic at the end.
-	if a.store.opts.IsReplica || tenantname.Name(c.Tenant).IsRestoring() {
+	if a.store.opts.IsReplica || tenantname.Name(command.Tenant).IsRestoring() {
 		return Outcome{}
 	}
 
@@ -486,8 +486,8 @@ func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
 	}
 	var added []newTuple
 	h := newLiveHierarchy(g, single)
-	for i := range c.Updates {
-		u := &c.Updates[i]
+	for i := range command.Updates {
+		u := &command.Updates[i]
 		typ := h.typeNamed(u.Tuple.Object.Type)
 		relation := slices.Index(typ.relations, u.Tuple.Relation)
 		if u.Tuple.Subject.Relation != "" || relation < 0 {
@@ -514,7 +514,7 @@ func (a *applier) checkAcyclic(g *generation, c *Command) Outcome {
 			code = CodeTooManyFollowed
 		}
 		if code != OK {
-			return a.fail(code, t.index, c.Updates[t.index].Tuple.Key().String())
+			return a.fail(code, t.index, command.Updates[t.index].Tuple.Key().String())
 		}
 	}
 	return Outcome{}

@@ -7,18 +7,18 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// preconditions checks c's preconditions in order. It returns the failed outcome for the first one
+// preconditions checks the command's preconditions in order. It returns the failed outcome for the first one
 // that does not hold, or an outcome with the code OK.
-func (a *applier) preconditions(g *generation, c *Command) Outcome {
+func (a *applier) preconditions(gen *generation, command *Command) Outcome {
 	// Verify the permission checks first, so that an unauthorized caller learns nothing from the other
 	// preconditions.
-	if out := a.verifyFacts(g, c); out.Code != OK {
+	if out := a.verifyFacts(gen, command); out.Code != OK {
 		return out
 	}
 
-	updates := updateChanges{g: g, updates: c.Updates}
-	for i := range c.Preconditions {
-		p := &c.Preconditions[i]
+	updates := updateChanges{g: gen, updates: command.Updates}
+	for i := range command.Preconditions {
+		p := &command.Preconditions[i]
 		violation := ""
 		if p.hasSince() && p.Since < a.state.horizon {
 			return a.fail(CodeHorizon, i, fmt.Sprintf("revision %d lies below the horizon %d", p.Since, a.state.horizon))
@@ -26,32 +26,32 @@ func (a *applier) preconditions(g *generation, c *Command) Outcome {
 
 		switch p.Kind {
 		case PreTuplesMatch:
-			if !g.hasLive(&p.Filter, a.state.time) {
+			if !gen.hasLive(&p.Filter, a.state.time) {
 				violation = "no tuple matches the filter"
 			}
 		case PreTuplesAbsent:
-			if g.hasLive(&p.Filter, a.state.time) {
+			if gen.hasLive(&p.Filter, a.state.time) {
 				violation = "a tuple matches the filter"
 			}
 		case PreRecordEquals:
-			violation = a.recordMismatch(g, p)
+			violation = a.recordMismatch(gen, p)
 		case PreRecordUnchanged:
-			violation = p.changedSince(g.records.lastChange(p.Record))
+			violation = p.changedSince(gen.records.lastChange(p.Record))
 		case PreRelationUnchanged:
-			violation = p.changedSince(g.lastRelationChange(p.Object, p.Relation))
+			violation = p.changedSince(gen.lastRelationChange(p.Object, p.Relation))
 		case PreParamsUnwritten:
-			violation = p.changedSince(g.lastParamWrite(p.Params))
+			violation = p.changedSince(gen.lastParamWrite(p.Params))
 		case PreUpdatesUnchanged:
 			violation = updates.changedSince(p.Since)
 		case PreNoneWritten:
-			written, ok := g.lastWritten(&p.Filter, p.Since, len(c.Updates))
+			written, ok := gen.lastWritten(&p.Filter, p.Since, len(command.Updates))
 			if !ok {
 				return a.fail(CodeHorizon, i, fmt.Sprintf("too many tuples were written after revision %d", p.Since))
 			}
 			violation = p.changedSince(written)
 		case PreSingle:
 			var ok bool
-			violation, ok = g.singleSince(a.singleAfter(g, c), p.Since)
+			violation, ok = gen.singleSince(a.singleAfter(gen, command), p.Since)
 			if !ok {
 				return a.fail(CodeHorizon, i, fmt.Sprintf("too many tuples were written after revision %d", p.Since))
 			}

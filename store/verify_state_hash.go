@@ -43,53 +43,53 @@ func (c *Capture) hash(pacer *pace.Pacer) [32]byte {
 	return h.sum()
 }
 
-// hashTenant adds a tenant's identity, tuple versions, timeline, records and requests to h.
-func (c *Capture) hashTenant(h *hashSum, ct captured) {
-	h.add(hashTenant, ct.header())
+// hashTenant adds a tenant's identity, tuple versions, timeline, records and requests to sum.
+func (c *Capture) hashTenant(sum *hashSum, ct captured) {
+	sum.add(hashTenant, ct.header())
 	tenant := appendString(nil, ct.info.Name)
 
 	view := View{g: ct.gen, rev: c.state.revision}
 	for ref := uint32(1); ref <= ct.versions; ref++ {
-		h.pacer.Step(stepsPerElement)
+		sum.pacer.Step(stepsPerElement)
 		created, deleted, keep := c.lifetime(&ct, ref)
 		if !keep {
 			continue
 		}
 
-		b := append(h.scratch(), tenant...)
+		b := append(sum.scratch(), tenant...)
 		b = appendTuple(b, view.Tuple(ct.gen.value(ct.gen.versions.at(ref))))
 		b = appendString(b, ct.gen.syms.Name(ct.gen.owners.ownerOf(ref)))
 		b = binary.AppendUvarint(b, created)
 		if hour := ct.timeline.hourOf(ref); hour != 0 {
 			b = binary.AppendUvarint(b, uint64(hour))
 		}
-		h.add(hashVersion, binary.AppendUvarint(b, deleted))
+		sum.add(hashVersion, binary.AppendUvarint(b, deleted))
 	}
 
 	for i := 0; i < ct.timeline.seconds.n; i++ {
-		h.pacer.Step(stepsPerElement)
+		sum.pacer.Step(stepsPerElement)
 		m := ct.timeline.seconds.at(i)
-		b := append(h.scratch(), tenant...)
+		b := append(sum.scratch(), tenant...)
 		b = binary.AppendUvarint(b, m.rev)
-		h.add(hashSecond, binary.AppendVarint(b, m.second))
+		sum.add(hashSecond, binary.AppendVarint(b, m.second))
 	}
 
-	for v := range ct.gen.records.retainedUnordered(ct.records, c.state.horizon, h.pacer) {
-		b := append(h.scratch(), tenant...)
+	for v := range ct.gen.records.retainedUnordered(ct.records, c.state.horizon, sum.pacer) {
+		b := append(sum.scratch(), tenant...)
 		b = appendString(b, v.key)
 		b = append(b, boolByte(v.isDeletion))
 		b = appendString(b, string(v.value))
 		b = appendString(b, ct.gen.syms.Name(v.owner))
-		h.add(hashRecord, binary.AppendUvarint(b, v.created))
+		sum.add(hashRecord, binary.AppendUvarint(b, v.created))
 	}
 
 	for _, group := range ct.requests {
 		for i := 0; i < len(group); i++ {
-			h.pacer.Step(stepsPerElement)
+			sum.pacer.Step(stepsPerElement)
 			q := *group[i]
 			// The wording of messages may change between releases, so it is not hashed.
 			q.outcome.Detail = ""
-			h.add(hashRequest, q.append(append(h.scratch(), tenant...)))
+			sum.add(hashRequest, q.append(append(sum.scratch(), tenant...)))
 		}
 	}
 }

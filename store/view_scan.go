@@ -259,21 +259,21 @@ func (v View) ScanShapes(shapes []EmptyShape, pause func() error, yield func(sha
 	return nil
 }
 
-// ScanByAge is like Scan, but always yields the oldest tuple first. If f names an object or a subject,
+// ScanByAge is like Scan, but always yields the oldest tuple first. If the filter names an object or a subject,
 // ScanByAge merges its tuple sets. The cost per tuple is then proportional to the number of sets.
-func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, pause func() error, yield func(tuple.Tuple) bool) error {
-	obj, dir, hasOwner := v.tupleSetOwner(f)
+func (v View) ScanByAge(filter tuple.Filter, after *tuple.Key, pause func() error, yield func(tuple.Tuple) bool) error {
+	obj, dir, hasOwner := v.tupleSetOwner(filter)
 	if !hasOwner {
-		return v.Scan(f, after, pause, yield)
+		return v.Scan(filter, after, pause, yield)
 	}
 
-	start, err := v.startOf(f, after)
+	start, err := v.startOf(filter, after)
 	if err != nil {
 		return err
 	}
 
 	var sets []ascendingTupleSet
-	for _, shape := range v.g.tupleSetsOf(obj, dir, f) {
+	for _, shape := range v.g.tupleSetsOf(obj, dir, filter) {
 		set := v.iter(obj, keyOf(shape, dir)).set
 		next := sort.Search(int(set.n), func(i int) bool { return set.at(int32(i)).ref() > start })
 		if next < int(set.n) {
@@ -313,7 +313,7 @@ func (v View) ScanByAge(f tuple.Filter, after *tuple.Key, pause func() error, yi
 			continue
 		}
 		t := v.Tuple(v.g.value(version))
-		if f.Matches(t) && !yield(t) {
+		if filter.Matches(t) && !yield(t) {
 			break
 		}
 	}

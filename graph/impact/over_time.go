@@ -16,28 +16,28 @@ import (
 // maxRemembered limits the accesses that CompareOverTime keeps in memory. Each takes about 200 bytes.
 const maxRemembered = 1 << 18
 
-// CompareOverTime is like Compare, but takes expiry into account. It compares the decisions at q.Now, and
+// CompareOverTime is like Compare, but takes expiry into account. It compares the decisions at query.Now, and
 // again at the later times at which changed tuples expire. An access that differs only at a later time is
 // reported as Uncertain, with the decisions at that time.
 //
-// q.Time limits all comparisons together. q.Include must be nil.
-func CompareOverTime(ctx context.Context, v store.View, q Query) (*Result, error) {
-	times := laterTimes(v, &q)
+// query.Time limits all comparisons together. query.Include must be nil.
+func CompareOverTime(ctx context.Context, view store.View, query Query) (*Result, error) {
+	times := laterTimes(view, &query)
 	if len(times) == 0 {
-		return Compare(ctx, v, &q)
+		return Compare(ctx, view, &query)
 	}
-	end := time.Now().Add(q.Time)
+	end := time.Now().Add(query.Time)
 
-	// Compare at q.Now, and remember the accesses that differ so that they are not reported twice.
+	// Compare at query.Now, and remember the accesses that differ so that they are not reported twice.
 	seen := accessSet{}
-	q.Include = func(a Access) bool {
+	query.Include = func(a Access) bool {
 		seen.add(a.Object, a.Permission, a.Subject)
 		if a.Direction() == 0 {
 			seen.addParts(a)
 		}
 		return true
 	}
-	result, err := Compare(ctx, v, &q)
+	result, err := Compare(ctx, view, &query)
 	if err != nil {
 		return result, err
 	}
@@ -49,25 +49,25 @@ func CompareOverTime(ctx context.Context, v store.View, q Query) (*Result, error
 	for i, p := range result.Permissions {
 		permissions[p.Member] = &result.Permissions[i]
 	}
-	q.Include = func(a Access) bool {
+	query.Include = func(a Access) bool {
 		p := permissions[Member{a.Object.Type, a.Permission}]
 		if p.IsComplete && seen.add(a.Object, a.Permission, a.Subject) {
 			isNewObject, isNewSubject := seen.addParts(a)
-			p.Uncertain.add(a, isNewObject, isNewSubject, q.Examples, random)
+			p.Uncertain.add(a, isNewObject, isNewSubject, query.Examples, random)
 		}
 		return false
 	}
 
-	hasTimeLeft := func() bool { return q.Time == 0 || time.Until(end) > 0 }
+	hasTimeLeft := func() bool { return query.Time == 0 || time.Until(end) > 0 }
 	for ; len(times) > 0 && !seen.isFull() && hasTimeLeft(); times = times[1:] {
-		q.Now = times[0]
-		if q.Time > 0 {
-			q.Time = max(time.Until(end), 1)
+		query.Now = times[0]
+		if query.Time > 0 {
+			query.Time = max(time.Until(end), 1)
 		}
 
 		// Later comparisons cover no additional permissions, so the lookups in the map always succeed. A
 		// tuple change that is a no-op now is also a no-op later.
-		later, err := Compare(ctx, v, &q)
+		later, err := Compare(ctx, view, &query)
 		result.Reads += later.Reads
 		if err != nil {
 			return &Result{Reads: result.Reads}, err

@@ -113,9 +113,9 @@ func isInterrupted(dir string) bool {
 	return stagedErr == nil && errors.Is(movedErr, os.ErrNotExist)
 }
 
-// Restore creates a data directory with the state of s, for a node whose address is addr. After an error, it
+// Restore creates a data directory with the state of the store, for a node whose address is addr. After an error, it
 // removes the files that it has written.
-func Restore(opts Options, addr raft.ServerAddress, s *store.Store) (err error) {
+func Restore(opts Options, addr raft.ServerAddress, restored *store.Store) (err error) {
 	_, statErr := os.Stat(opts.DataDir)
 	isNew := statErr != nil
 	// The new files inherit the data directory's owner. If the directory does not exist yet, use its parent's
@@ -158,7 +158,7 @@ func Restore(opts Options, addr raft.ServerAddress, s *store.Store) (err error) 
 	// There is no log yet, so no disk space needs to be reserved for it.
 	staged.MinFreeDisk = -1
 	staged.DataDir = dir.file(stagingDir)
-	if err := writeState(staged, addr, s); err != nil {
+	if err := writeState(staged, addr, restored); err != nil {
 		return err
 	}
 

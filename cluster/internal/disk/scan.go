@@ -24,7 +24,7 @@ type Scanned struct {
 // and the log, and that all entries are intact. Otherwise Raft would panic, skip data or wait forever. Scan
 // deletes corrupt entries that the snapshot covers, and a log that the snapshot has replaced. It calls visit for
 // each remaining command after the snapshot. Every failure, including a panic, is returned as a *CorruptError.
-func (d *Disk) Scan(visit func(command []byte)) (s Scanned, err error) {
+func (d *Disk) Scan(visit func(command []byte)) (scanned Scanned, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("%v", r)
@@ -43,30 +43,30 @@ func (d *Disk) Scan(visit func(command []byte)) (s Scanned, err error) {
 
 	d.Log.setSpan(logSpan{first, last})
 	if last > snap.Index && first > snap.Index+1 {
-		return s, fmt.Errorf("entries %d to %d are in neither the log nor a snapshot", snap.Index+1, first-1)
+		return scanned, fmt.Errorf("entries %d to %d are in neither the log nor a snapshot", snap.Index+1, first-1)
 	}
 
 	isReplaced := d.Log.isReplacedBy(snap)
 	if isReplaced {
-		s = Scanned{Members: snap.Configuration, term: snap.Term}
-	} else if s, err = d.Log.scan(snap, visit); err != nil {
-		return s, err
+		scanned = Scanned{Members: snap.Configuration, term: snap.Term}
+	} else if scanned, err = d.Log.scan(snap, visit); err != nil {
+		return scanned, err
 	}
 
-	if current, err := d.Stable.GetUint64(termKey); err != nil || current < s.term {
-		return s, fmt.Errorf("the current term %d is older than the data's %d (%v)", current, s.term, err) //nolint:errorlint // err may be nil
+	if current, err := d.Stable.GetUint64(termKey); err != nil || current < scanned.term {
+		return scanned, fmt.Errorf("the current term %d is older than the data's %d (%v)", current, scanned.term, err) //nolint:errorlint // err may be nil
 	}
 
 	switch {
 	case isReplaced:
 		// Finish the interrupted install. The old entries may never have been committed, and as a leader, this
 		// node would send them to followers as if they had been.
-		return s, d.Log.delete(first, last)
-	case s.lastCorrupt > 0:
-		d.opts.Logger.Error("a file is corrupt; the node continues, because its snapshot covers the corrupt entries", "file", d.logName(), "entry", s.lastCorrupt)
-		return s, d.Log.delete(first, s.lastCorrupt)
+		return scanned, d.Log.delete(first, last)
+	case scanned.lastCorrupt > 0:
+		d.opts.Logger.Error("a file is corrupt; the node continues, because its snapshot covers the corrupt entries", "file", d.logName(), "entry", scanned.lastCorrupt)
+		return scanned, d.Log.delete(first, scanned.lastCorrupt)
 	}
-	return s, nil
+	return scanned, nil
 }
 
 // isReplacedBy reports whether the node crashed after it stored a leader's snapshot, but before it emptied its log.
