@@ -20,14 +20,17 @@ func (l *log) readSealed(s *segment, choose func([]block) []block) ([]byte, erro
 		return nil, err
 	}
 	defer file.Close()
+
 	blocks, err := readIndex(file, s.size)
 	if err != nil {
 		return nil, err
 	}
 	lines, err := readBlocks(file, choose(blocks))
-	if err == nil {
-		lines, err = Decompress(lines)
+	if err != nil {
+		return nil, err
 	}
+
+	lines, err = Decompress(lines)
 	if err != nil {
 		return nil, err
 	}

@@ -103,10 +103,13 @@ func (tn *Tenant) changesRange(ctx context.Context, v store.View, r ChangesReque
 	}
 
 	until, err = tn.revisionOfToken(ctx, r.EndToken, "to")
-	if err == nil && until < after {
-		err = &Error{Reason: apierr.InvalidField, Field: "to", Message: "the second token is older than the first", Fix: "swap them"}
+	if err != nil {
+		return after, until, err
 	}
-	return after, until, err
+	if until < after {
+		return after, until, &Error{Reason: apierr.InvalidField, Field: "to", Message: "the second token is older than the first", Fix: "swap them"}
+	}
+	return after, until, nil
 }
 
 // nextChanges returns the next batch of changes to v's tenant. The batch covers the revisions in (after,

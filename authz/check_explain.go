@@ -179,18 +179,8 @@ type ExplainRequest struct {
 // Explain evaluates a check without the cache, and explains the decision. It ignores all fields of request.Model
 // except ID, and allows a model ID with any consistency mode.
 func (tn *Tenant) Explain(ctx context.Context, request ExplainRequest) (*ExplainResult, error) {
-	if request.IncludeOrigins {
-		if err := PrivilegesOf(ctx).requireIn(tn.name.shown, ScopeAudit, "the audit trail"); err != nil {
-			return nil, err
-		}
-		if tn.log.isReplicaOrEdge() {
-			return nil, NotServedByEdge("an edge has no audit trail")
-		}
-	}
-	if request.IncludeRemedies && tn.log.isPartial() {
-		// A remedy may also change access to objects that this edge does not replicate. The edge cannot see
-		// such side effects, and would present the remedy as harmless.
-		return nil, NotServedByEdge("this edge copies only some permissions, so it cannot tell what else a remedy would change")
+	if err := tn.requireExplainOptions(ctx, &request); err != nil {
+		return nil, err
 	}
 
 	view, g, err := tn.viewAndGraph(ctx, request.Consistency)
@@ -268,4 +258,23 @@ func (tn *Tenant) Explain(ctx context.Context, request ExplainRequest) (*Explain
 
 	why.LimitContexts()
 	return out, nil
+}
+
+// requireExplainOptions returns an error if the request asks for details that the caller may not see, or that
+// this node cannot provide.
+func (tn *Tenant) requireExplainOptions(ctx context.Context, request *ExplainRequest) error {
+	if request.IncludeOrigins {
+		if err := PrivilegesOf(ctx).requireIn(tn.name.shown, ScopeAudit, "the audit trail"); err != nil {
+			return err
+		}
+		if tn.log.isReplicaOrEdge() {
+			return NotServedByEdge("an edge has no audit trail")
+		}
+	}
+	if request.IncludeRemedies && tn.log.isPartial() {
+		// A remedy may also change access to objects that this edge does not replicate. The edge cannot see
+		// such side effects, and would present the remedy as harmless.
+		return NotServedByEdge("this edge copies only some permissions, so it cannot tell what else a remedy would change")
+	}
+	return nil
 }

@@ -314,14 +314,7 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 		return nil, managed.withBanLinkWarning(d.reading.page.graph, rejected.underField("filter"))
 	}
 	if d.request.Strict && counted > d.remaining {
-		return nil, &Error{
-			Reason:   apierr.DeletionTooLarge,
-			Detail:   apierr.LimitMatchingTuples,
-			Field:    "limit",
-			Metadata: map[string]string{"limit": fmt.Sprint(d.remaining)},
-			Message:  fmt.Sprintf("the filter matches more than %d tuples; nothing was deleted", d.remaining),
-			Fix:      "raise the limit, or allow a partial deletion",
-		}
+		return nil, deletionTooLarge(d.remaining)
 	}
 
 	g := d.reading.page.graph
@@ -345,6 +338,18 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	}
 	slices.Sort(steps)
 	return slices.Compact(steps), nil
+}
+
+// deletionTooLarge returns the error for a strict deletion whose filter matches more than limit tuples.
+func deletionTooLarge(limit uint64) error {
+	return &Error{
+		Reason:   apierr.DeletionTooLarge,
+		Detail:   apierr.LimitMatchingTuples,
+		Field:    "limit",
+		Metadata: map[string]string{"limit": fmt.Sprint(limit)},
+		Message:  fmt.Sprintf("the filter matches more than %d tuples; nothing was deleted", limit),
+		Fix:      "raise the limit, or allow a partial deletion",
+	}
 }
 
 // requireSplittable checks that the deletion can be split into several writes. It cannot be split if it

@@ -415,17 +415,7 @@ func nodeError(err error) *Error {
 			Err:     err,
 		}
 	case is(commitlog.ErrStoreFull):
-		e := &Error{Reason: apierr.CapacityExceeded, Message: "the cluster's memory is almost full", Fix: "delete data, or raise --memory-limit", Err: err}
-		if full, ok := errors.AsType[*commitlog.StoreFullError](err); ok {
-			e.Reason = full.Reason()
-			e.Message = full.Message
-			e.Fix = full.Fix
-		}
-		if e.Reason == apierr.TenantQuotaExceeded {
-			e.Field = "tenant"
-			e.Fix += `, or ask the operator to raise the quota with "pemba tenant quota"`
-		}
-		return e
+		return storeFullError(err)
 	case is(commitlog.ErrFuture):
 		return &Error{
 			Reason:  apierr.ConsistencyTokenInFuture,
@@ -437,6 +427,21 @@ func nodeError(err error) *Error {
 		return &Error{Reason: apierr.NodeShuttingDown, Message: "this node is shutting down", Fix: "try another node", Err: err}
 	}
 	return contextError(err)
+}
+
+// storeFullError translates an error that matches commitlog.ErrStoreFull.
+func storeFullError(err error) *Error {
+	e := &Error{Reason: apierr.CapacityExceeded, Message: "the cluster's memory is almost full", Fix: "delete data, or raise --memory-limit", Err: err}
+	if full, ok := errors.AsType[*commitlog.StoreFullError](err); ok {
+		e.Reason = full.Reason()
+		e.Message = full.Message
+		e.Fix = full.Fix
+	}
+	if e.Reason == apierr.TenantQuotaExceeded {
+		e.Field = "tenant"
+		e.Fix += `, or ask the operator to raise the quota with "pemba tenant quota"`
+	}
+	return e
 }
 
 // viewError converts an error from store.Store.View to an *Error.

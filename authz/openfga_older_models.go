@@ -160,11 +160,12 @@ func (o *olderModelSearch) tryModel(ctx context.Context, v store.View, text []by
 	if err != nil || !isNamed {
 		return err
 	}
+
 	g, err := o.tenant.graphOfText(ctx, v, text)
-	if err == nil {
-		err = prepareDependencies(ctx, o.tenant.service.scheduler, g)
-	}
 	if err != nil {
+		return err
+	}
+	if err := prepareDependencies(ctx, o.tenant.service.scheduler, g); err != nil {
 		return err
 	}
 	return o.try(ctx, g, accepts)

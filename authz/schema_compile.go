@@ -52,15 +52,18 @@ func compile(
 	pause schema.Pauser, reserve reserveFunc, source string, maxSource int, syms *store.Symbols, validate func(*schema.Schema) error,
 ) (*graph.Graph, error) {
 	ast, bytes, err := parse(pause, reserve, source, maxSource)
-	if err == nil {
-		err = validate(ast)
-	}
-	for i := 0; err == nil && i < len(ast.Caveats); i++ {
-		bytes += schema.EstimateRegexpMemory(ast.Caveats[i])
-		err = cmp.Or(reserve(bytes), pause())
-	}
 	if err != nil {
 		return nil, err
+	}
+	if err := validate(ast); err != nil {
+		return nil, err
+	}
+
+	for _, caveat := range ast.Caveats {
+		bytes += schema.EstimateRegexpMemory(caveat)
+		if err := cmp.Or(reserve(bytes), pause()); err != nil {
+			return nil, err
+		}
 	}
 	return graph.CompileWithPauses(pause, ast, syms)
 }

@@ -222,15 +222,17 @@ func checkAcyclic(ctx context.Context, t *task, v store.View, single store.Singl
 
 // checkTuples checks that the tuples in v satisfy the single and acyclic constraints that c adds. If since is
 // nonzero, it examines only tuples written after that revision.
-func (c constraintChange) checkTuples(ctx context.Context, t *task, v store.View, since uint64) (err error) {
+func (c constraintChange) checkTuples(ctx context.Context, t *task, v store.View, since uint64) error {
 	if single := c.newlySingle(); len(single) > 0 {
-		err = checkSingle(ctx, t, v, single, since)
+		if err := checkSingle(ctx, t, v, single, since); err != nil {
+			return err
+		}
 	}
-	if err == nil && c.addsAcyclic() {
+	if c.addsAcyclic() {
 		// Check all acyclic relations, because a cycle may pass through old ones as well as new ones.
-		err = checkAcyclic(ctx, t, v, c.next.Relations(), since)
+		return checkAcyclic(ctx, t, v, c.next.Relations(), since)
 	}
-	return err
+	return nil
 }
 
 // requireSingle checks the tuples in v against the single and acyclic constraints that the change adds. It

@@ -91,11 +91,13 @@ func (ms *membership) admit(ctx context.Context, r JoinRequest) (Joined, error) 
 		return Joined{}, err
 	}
 	known, hasRecord, err := ms.checkJoin(&r, cluster)
-	if err == nil && hasRecord && known.Addr != r.Addr {
-		err = ms.checkCopy(ctx, &r, known.Addr)
-	}
 	if err != nil {
 		return Joined{}, err
+	}
+	if hasRecord && known.Addr != r.Addr {
+		if err := ms.checkCopy(ctx, &r, known.Addr); err != nil {
+			return Joined{}, err
+		}
 	}
 
 	// Bring its member record up to date.

@@ -321,8 +321,9 @@ func (g *Graph) HasDependencies() bool { return g.polarities.Load() != nil }
 // canceled: it stops at the first error from pause and returns that error.
 func (g *Graph) PrepareDependencies(pause schema.Pauser) error {
 	d, err := pause.Dependencies(g.schema)
-	if err == nil {
-		g.keepDependencies(d)
+	if err != nil {
+		return err
 	}
-	return err
+	g.keepDependencies(d)
+	return nil
 }

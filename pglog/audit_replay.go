@@ -54,10 +54,11 @@ func (b *backlog) removeStored(ctx context.Context, n *Node) error {
 	rest := backlog{until: b.until}
 	err := n.queryAsCaller(ctx, scanEach(nil, &rest.tenants, &rest.revisions), `SELECT array_agg(tenant), array_agg(revision)
 		FROM unnest($1::text[], $2::bigint[]) AS b (tenant, revision) WHERE revision > pemba_log.audited_revision(tenant)`, b.tenants, b.revisions)
-	if err == nil {
-		*b = rest
+	if err != nil {
+		return err
 	}
-	return err
+	*b = rest
+	return nil
 }
 
 // A sweeper rebuilds audit records that the writing node failed to store, for example because it crashed.

@@ -157,10 +157,13 @@ func (d *database) checkFormat(ctx context.Context) error {
 func (d *database) checkSettings(ctx context.Context) error {
 	return d.withConnection(ctx, func(c *pgconnect.Conn) error {
 		hasStandby, err := CheckSettings(ctx, c)
-		if err == nil && !hasStandby {
+		if err != nil {
+			return err
+		}
+		if !hasStandby {
 			d.log.Warn(`the database has no synchronous standby; unless its storage is replicated, a failover can lose acknowledged writes`)
 		}
-		return err
+		return nil
 	})
 }
 

@@ -255,8 +255,11 @@ func (l *Log) applyAppended(r *appendRequest) error {
 	if isRetryable(err) {
 		err = l.sync()
 	}
-	if err == nil && r.logBytes >= r.snapshotDue {
+	if err != nil {
+		return err
+	}
+	if r.logBytes >= r.snapshotDue {
 		l.saveSnapshotSoon(r.snapshotDue)
 	}
-	return err
+	return nil
 }

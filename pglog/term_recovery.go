@@ -38,12 +38,15 @@ func commitOnce(ctx context.Context, at Location, sql string, dest ...any) error
 		return err
 	}
 	defer db.close()
+
 	err = db.checkFormat(ctx)
 	if rejection, ok := errors.AsType[*pgconn.PgError](err); ok && rejection.Code == "42P01" {
 		return errors.New("no node has ever used this database, so there is nothing to recover; check the URL and the schema")
 	}
-	if err == nil {
-		_, err = db.commit(ctx, db.other, scanEach(nil, dest...), sql)
+	if err != nil {
+		return err
 	}
+
+	_, err = db.commit(ctx, db.other, scanEach(nil, dest...), sql)
 	return err
 }

@@ -74,10 +74,10 @@ func ParseText(data []byte) (*File, error) { return withSchema(parse(&File{isTex
 
 // withSchema wraps the result of a parser, and returns an error if the file has no schema.
 func withSchema(f *File, err error) (*File, error) {
-	if err == nil {
-		err = f.RequireSchema()
-	}
 	if err != nil {
+		return nil, err
+	}
+	if err := f.RequireSchema(); err != nil {
 		return nil, err
 	}
 	return f, nil

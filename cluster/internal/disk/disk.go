@@ -186,10 +186,11 @@ func (d *Disk) RaiseLevel(level int) error {
 		id.Format = max(id.Format, Formats.At(level))
 		return nil
 	})
-	if err == nil {
-		d.level.Store(int64(level))
+	if err != nil {
+		return err
 	}
-	return err
+	d.level.Store(int64(level))
+	return nil
 }
 
 // Verify reads everything that the node would need after a restart, and reports corruption to
@@ -294,10 +295,13 @@ func (d *Disk) checkLog() error {
 		return err
 	}
 	newest, err := d.Snapshots.Newest()
-	if err == nil && newest.Index == 0 {
-		err = d.dataLostError("it has no entries", why)
+	if err != nil {
+		return err
 	}
-	return err
+	if newest.Index == 0 {
+		return d.dataLostError("it has no entries", why)
+	}
+	return nil
 }
 
 // logName returns the name of the log for error messages.

@@ -95,10 +95,13 @@ func (v *Values) verify() error {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	stored, err := readValues(v.store)
-	if err == nil && !maps.EqualFunc(stored, v.current, bytes.Equal) {
-		err = errors.New("the term and the vote are missing or out of date")
+	if err != nil {
+		return err
 	}
-	return err
+	if !maps.EqualFunc(stored, v.current, bytes.Equal) {
+		return errors.New("the term and the vote are missing or out of date")
+	}
+	return nil
 }
 
 func readValues(store RecordStore) (map[string][]byte, error) {
