@@ -173,6 +173,7 @@ func (r *Removal) inheritedBanError(t tuple.Tuple) *Error {
 	object := truncate(t.Object.String())
 	target := truncate(r.target.String())
 	use := r.before.uses[t.Shape()]
+
 	fix := "if nobody needs to stay banned through that tuple, delete it"
 	if use.isLink {
 		// Deleting only the tuple would lift the ban, and leave the object without its parent.
@@ -182,6 +183,7 @@ func (r *Removal) inheritedBanError(t tuple.Tuple) *Error {
 		warning := managersOf(r.ev.view).banLinkWarning(r.ev.graph, t.Object.Type, t.Relation)
 		fix = fmt.Sprintf("%s%s in the database that the sync %q copies, wait for the sync,", warning, fix, use.sync)
 	}
+
 	return &Error{
 		Reason:   apierr.InheritedBan,
 		Message:  fmt.Sprintf("%s could inherit a ban or an .all() condition from %s through %s", object, target, truncate(t.Key().String())),

@@ -55,12 +55,14 @@ func (b *Batch) Close() {
 	// A flight is left only if its walk has panicked.
 	b.endFlight()
 	b.walks.Reset()
+
 	if b.cost != (walkCost{}) {
 		n := b.checker.counters()
 		n.walks.Add(b.cost.walks)
 		n.steps.Add(b.cost.steps)
 		n.reads.Add(b.cost.reads)
 	}
+
 	clear(b.resolved[:b.used])
 	b.digests.reset()
 	b.checker = nil

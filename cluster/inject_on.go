@@ -22,10 +22,12 @@ func withFaults(c Config) Config {
 		c.Mono = func() int64 { return int64(time.Since(start)) }
 	}
 	c.Now = faulty.Clock(c.Now)
+
 	if bytes, err := strconv.ParseInt(faulty.Setting("SNAPSHOT_BYTES"), 10, 64); err == nil {
 		c.SnapshotBytes = bytes
 		c.TrailingBytes = 1
 	}
+
 	inner := c.WrapLog
 	c.WrapLog = func(l raft.LogStore) raft.LogStore {
 		if inner != nil {

@@ -109,6 +109,7 @@ func (x *explainer) grantOf(d *derivation) *Grant {
 	if d == nil {
 		return &Grant{Truncated: true}
 	}
+
 	grant := &Grant{IsConditional: d.doubt&byContext != 0, Truncated: d.isTruncated}
 	var excluded []*link
 	for _, b := range d.bans {
@@ -118,6 +119,7 @@ func (x *explainer) grantOf(d *derivation) *Grant {
 			excluded = appendNew(excluded, banned.paths, x.w.g.thresholds.MaxGrantPaths, &grant.Truncated)
 		}
 	}
+
 	for _, path := range slices.Concat(d.paths, excluded) {
 		grant.Truncated = grant.Truncated || path.len() > x.w.g.thresholds.MaxPathTuples
 	}

@@ -168,6 +168,7 @@ func (w *walk) prove(root atom, stableSince uint64) ([]tupleRead, error) {
 	if w.member(root.program, root.object).truth == allowed {
 		return nil, nil
 	}
+
 	j := justifier{w: w, stableSince: stableSince, proven: map[claim]*gate{}, width: 1 + w.g.thresholds.IdleTuples/widthGrowth}
 	for {
 		before := len(j.proven)
@@ -177,6 +178,7 @@ func (w *walk) prove(root atom, stableSince uint64) ([]tupleRead, error) {
 		if top := j.solve(claim{w.g.programs[root.program].body, root.object, true}); top != nil {
 			return top.reads(), nil
 		}
+
 		if j.metWideSet {
 			j.width *= widthGrowth
 		} else if !j.metCycle || len(j.proven) == before {

@@ -41,10 +41,12 @@ func (l *list) emitAllowedNamed(object store.ObjectID) {
 		}
 		return
 	}
+
 	l.position++
 	if l.position <= l.skip {
 		return
 	}
+
 	buf := &l.buffered
 	buf.objects[buf.n] = object
 	buf.positions[buf.n] = l.position

@@ -75,6 +75,7 @@ func (l *subjectList) resolve(ctx context.Context, g *Graph, v store.View, q *Su
 	if err := g.resolveObject(ctx, v, &query, &r); err != nil {
 		return g.withSwapHint(err, q.Object.ID, tuple.Subject{Type: q.Type, Relation: q.Relation})
 	}
+
 	s, err := g.resolveKind(q.Type, q.Relation)
 	if err != nil {
 		return err
@@ -84,6 +85,7 @@ func (l *subjectList) resolve(ctx context.Context, g *Graph, v store.View, q *Su
 	}
 	s.ID = r.local(tuple.Object{Type: q.Type})
 	r.addSubject(s)
+
 	l.r = r
 	l.typ = s.Type
 	l.program = s.Program

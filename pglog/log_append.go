@@ -251,6 +251,7 @@ func (l *Log) applyAppended(r *appendRequest) error {
 		}
 		c.base = h
 	}
+
 	err := l.advance(&h, r.began)
 	if isRetryable(err) {
 		err = l.sync()

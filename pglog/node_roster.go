@@ -135,7 +135,8 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 		&h.until, &c.isComplete, &c.tenants, &c.revisions, &w.Resets, &w.Time)
 	h.began, err = n.db.commit(ctx, n.db.shared, read,
 		`SELECT * FROM pemba_log.heartbeat($1, $2, $3, $4, $5, $6, $7, $8, $9), pemba_log.share_watermark($10, $11)`,
-		roster.process, store.FeatureLevel, n.config.MemoryLimit, string(status), nodeLifetime, known.count, known.server, known.recovered, known.until, w.Resets, w.Time)
+		roster.process, store.FeatureLevel, n.config.MemoryLimit, string(status), nodeLifetime,
+		known.count, known.server, known.recovered, known.until, w.Resets, w.Time)
 	if err != nil {
 		return fmt.Errorf("report to the table of nodes: %w", err)
 	}
@@ -156,8 +157,9 @@ func (n *Node) sendHeartbeat(ctx context.Context) error {
 	roster.hadStandby = roster.hadStandby || hasStandby
 	n.alarms.Set(commitlog.AlarmDatabaseWritesLost, h.hasLoss,
 		`The database has lost acknowledged commits. Run "pemba database recover", and reapply the lost revocations.`)
-	n.alarms.Set(commitlog.AlarmNoSynchronousStandby, roster.hadStandby && !hasStandby, "The database no longer has a synchronous standby, so a failover can lose "+
-		"acknowledged writes. Set synchronous_standby_names again. If the change is intended, restart the node.")
+	n.alarms.Set(commitlog.AlarmNoSynchronousStandby, roster.hadStandby && !hasStandby,
+		"The database no longer has a synchronous standby, so a failover can lose "+
+			"acknowledged writes. Set synchronous_standby_names again. If the change is intended, restart the node.")
 	return nil
 }
 

@@ -165,12 +165,14 @@ func (l *lowering) lowerArrow(origin member, typ string, a *Arrow) {
 	if l.relations == nil {
 		l.index()
 	}
+
 	key := member{typ, a.Tupleset + "->" + a.Target}
 	tupleset := l.relations[member{typ, a.Tupleset}]
 	if tupleset == nil || l.isDone[key] {
 		return
 	}
 	l.isDone[key] = true
+
 	for _, t := range tupleset.Types {
 		l.stepsLeft--
 		if name := (member{t.Type, a.Target}); l.relations[name] == nil && l.relations[member{t.Type, rest.Tupleset}] != nil {
@@ -181,6 +183,7 @@ func (l *lowering) lowerArrow(origin member, typ string, a *Arrow) {
 			l.helpersLeft--
 			l.lowerArrow(origin, t.Type, rest)
 		}
+
 		if l.stepsLeft < 0 || l.helpersLeft < 0 {
 			l.err = ErrorAt(a.Pos, a.Tupleset, "the chains of arrows up to this one lead to too many types; replace some chains by permissions")
 			return

@@ -101,6 +101,7 @@ func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 	}
 	d.oldArrows = newArrowInliner(d.old, d.new)
 	d.newArrows = newArrowInliner(d.new, d.old)
+
 	for _, def := range new.Definitions {
 		if err := d.compareDefinition(def); err != nil {
 			return nil, err
@@ -112,6 +113,7 @@ func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 		}
 	}
 	d.compareCaveats()
+
 	for i := range d.changes {
 		if err := d.pause(); err != nil {
 			return nil, err

@@ -92,6 +92,7 @@ func DidYouMean(word string, candidates []string) string {
 	if len(word) > maxLen {
 		return ""
 	}
+
 	// Allow one edit for every three bytes in the word, and at least one edit.
 	best := ""
 	bestDistance := 1 + max(1, len(word)/3)
@@ -103,6 +104,7 @@ func DidYouMean(word string, candidates []string) string {
 		if budget < 0 {
 			break
 		}
+
 		// Of two equally similar names, prefer the longer one: typing errors often
 		// drop letters.
 		d := editDistance(word, c)
@@ -110,6 +112,7 @@ func DidYouMean(word string, candidates []string) string {
 			best, bestDistance = c, d
 		}
 	}
+
 	if best == "" {
 		return ""
 	}

@@ -198,6 +198,7 @@ func traitsNotAllowed(types []TypeRestriction, t tuple.Tuple) string {
 	withExpiry := accepts(false, true)
 	withBoth := accepts(true, true)
 	named := func(r TypeRestriction) bool { return r.Caveat == t.Caveat }
+
 	switch {
 	case t.Caveat != "" && !slices.ContainsFunc(types, named):
 		return fmt.Sprintf("does not accept %s with this caveat", t.Subject)

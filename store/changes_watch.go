@@ -77,6 +77,7 @@ func (s *Store) changes(tenant string, incarnation uint64, after uint64, w watch
 	if newest := max(after, w.until); newest > st.revision {
 		return nil, 0, fmt.Errorf("%w: %d, applied is %d", ErrFuture, newest, st.revision)
 	}
+
 	ts, err := st.find(tenant, incarnation)
 	if err != nil {
 		return nil, 0, err
@@ -85,6 +86,7 @@ func (s *Store) changes(tenant string, incarnation uint64, after uint64, w watch
 	if floor := max(st.horizon, g.floor); after < floor {
 		return nil, 0, fmt.Errorf("%w: %d, the oldest is %d", ErrHorizon, after, floor)
 	}
+
 	w.g = g
 	w.limit = max(w.limit, 1)
 	w.next = after

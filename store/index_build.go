@@ -183,11 +183,13 @@ func (b *builder) build(k int, sorted []tupleSetEntry) error {
 	for at := 0; at < len(p.headers); at += headerWords {
 		p.headers[at+wordName] = old.headers[at+wordName]
 	}
+
 	for entries := range runs(sorted, sameOwner) {
 		if err := b.buildObject(p, entries); err != nil {
 			return err
 		}
 	}
+
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.g.objects.put(k, p)

@@ -63,7 +63,8 @@ func (d *Disk) Scan(visit func(command []byte)) (scanned Scanned, err error) {
 		// node would send them to followers as if they had been.
 		return scanned, d.Log.delete(first, last)
 	case scanned.lastCorrupt > 0:
-		d.opts.Logger.Error("a file is corrupt; the node continues, because its snapshot covers the corrupt entries", "file", d.logName(), "entry", scanned.lastCorrupt)
+		d.opts.Logger.Error("a file is corrupt; the node continues, because its snapshot covers the corrupt entries",
+			"file", d.logName(), "entry", scanned.lastCorrupt)
 		return scanned, d.Log.delete(first, scanned.lastCorrupt)
 	}
 	return scanned, nil
