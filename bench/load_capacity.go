@@ -88,7 +88,7 @@ func (b Bound) exceeded(r *Result) Excess {
 // If a run stops early, FindCapacity returns its error together with the search so far, whose Rate is not
 // confirmed. The Capacity is nil if nothing was measured.
 func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error) {
-	c := &Capacity{Bound: bound}
+	capacity := &Capacity{Bound: bound}
 	minRate := minArrivals / load.Duration.Seconds()
 	if load.Rate == 0 {
 		load.Rate = max(firstRate, math.Ceil(minRate))
@@ -103,35 +103,35 @@ func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error
 	var failure error
 	for ok := true; ok; load.Rate, ok = s.next(minRate) {
 		var step Step
-		step, failure = c.run(ctx, load)
+		step, failure = capacity.run(ctx, load)
 		if failure == nil && step.Exceeded != "" {
-			step, failure = c.run(ctx, load)
+			step, failure = capacity.run(ctx, load)
 		}
 		if failure != nil {
 			break
 		}
 		s.add(step)
 	}
-	if len(c.Steps) == 0 {
+	if len(capacity.Steps) == 0 {
 		return nil, failure
 	}
 
-	c.FailedRate = s.failed.Offered
-	c.Exceeded = s.failed.Exceeded
-	best := c.Steps[len(c.Steps)-1]
+	capacity.FailedRate = s.failed.Offered
+	capacity.Exceeded = s.failed.Exceeded
+	best := capacity.Steps[len(capacity.Steps)-1]
 	if len(s.held) > 0 {
 		best = s.held[len(s.held)-1]
-		c.Rate = best.Offered
+		capacity.Rate = best.Offered
 	}
-	c.Best = Summarize([]Result{best.Result})
+	capacity.Best = Summarize([]Result{best.Result})
 
-	if err := c.Best.verify(load.Queries.population); err != nil {
+	if err := capacity.Best.verify(load.Queries.population); err != nil {
 		return nil, err
 	}
 	if failure != nil {
-		return c, failure
+		return capacity, failure
 	}
-	return c, c.findLimit(ctx, load, &s.failed)
+	return capacity, capacity.findLimit(ctx, load, &s.failed)
 }
 
 // A rateSearch chooses the rates of FindCapacity.

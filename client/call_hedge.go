@@ -106,15 +106,15 @@ func (h *hedge) end() bool {
 // If too many hedges are in flight, run restarts the timer and tries again later. That limit is ignored when
 // the first server is known to be down.
 func (h *hedge) run() {
-	c := h.client
+	client := h.client
 	h.mu.Lock()
 	if h.firstEnded {
 		h.mu.Unlock()
 		return
 	}
-	if c.hedgesInFlight.Add(1) > maxHedges && !h.call.server.IsDown() {
-		c.hedgesInFlight.Add(-1)
-		h.timer.Reset(c.config.HedgeDelay)
+	if client.hedgesInFlight.Add(1) > maxHedges && !h.call.server.IsDown() {
+		client.hedgesInFlight.Add(-1)
+		h.timer.Reset(client.config.HedgeDelay)
 		h.mu.Unlock()
 		return
 	}
@@ -125,14 +125,14 @@ func (h *hedge) run() {
 	h.cancel = cancel
 	call := h.call
 	h.mu.Unlock()
-	defer c.hedgesInFlight.Add(-1)
+	defer client.hedgesInFlight.Add(-1)
 	defer cancel()
 
 	var reply proto.Message
 	other := call.other
 	send := func(ctx context.Context) error {
 		reply = call.replyType.New().Interface()
-		if err := other.Conn.Invoke(c.headers.forRequest(ctx, call.in), call.method, call.in, reply, staticMethod...); err != nil {
+		if err := other.Conn.Invoke(client.headers.forRequest(ctx, call.in), call.method, call.in, reply, staticMethod...); err != nil {
 			return err
 		}
 		// The hedge sets cheapOnlyHeader, so the server may have skipped an expensive check. Report that as a
@@ -143,13 +143,13 @@ func (h *hedge) run() {
 		return expensiveItem(reply)
 	}
 
-	err := c.secondAttempt(ctx, call.server, send)
+	err := client.secondAttempt(ctx, call.server, send)
 	// If the second server is unavailable, try the remaining servers now. The caller's retry loop cannot do
 	// it, because the first attempt may hang until the deadline.
-	for _, s := range c.pool.Servers {
+	for _, s := range client.pool.Servers {
 		if failover.IsServerFailure(err) && failover.Status(err).Code() == codes.Unavailable && s != call.server && s != call.other {
 			other = s
-			err = c.secondAttempt(ctx, call.server, send)
+			err = client.secondAttempt(ctx, call.server, send)
 		}
 	}
 

@@ -486,10 +486,10 @@ func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq
 
 // run yields the results until the list is complete or yield returns false. It also reports whether any
 // message arrived.
-func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consistency, yield func(T, error) bool) (started bool, err error) {
+func (l *listStream[R, T]) run(ctx context.Context, client *Client, consistency Consistency, yield func(T, error) bool) (started bool, err error) {
 	position := listPosition{consistency: consistency, cursor: l.cursor, limit: uint32(min(l.limit, math.MaxInt32))}
 	remaining := l.limit
-	stream := &failover.Stream[R]{IdleTimeout: c.config.Timeout}
+	stream := &failover.Stream[R]{IdleTimeout: client.config.Timeout}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		return l.open(ctx, conn, position)
 	}
@@ -528,8 +528,8 @@ func (l *listStream[R, T]) run(ctx context.Context, c *Client, consistency Consi
 
 	var policy failover.Policy
 	if l.isQuery {
-		policy = c.queryPolicy(consistency)
+		policy = client.queryPolicy(consistency)
 	}
-	err = runStream(ctx, c, l.tenant, stream, policy)
+	err = runStream(ctx, client, l.tenant, stream, policy)
 	return started, err
 }

@@ -100,17 +100,17 @@ type ReplicatedRevision struct {
 //
 // The data is in the internal format of pemba's store, which may change between versions. Package replica
 // uses it to evaluate checks locally. Other programs should use [Client.Watch].
-func (in Internal) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[ReplicateMessage, error] {
-	c := in.client
+func (in Internal) Replicate(ctx context.Context, request ReplicateRequest) iter.Seq2[ReplicateMessage, error] {
+	client := in.client
 	return func(yield func(ReplicateMessage, error) bool) {
-		start := &internalpb.ReplicateStart{Tenant: c.tenant(r.Tenant), Permissions: r.Permissions, Version: r.Version}
+		start := &internalpb.ReplicateStart{Tenant: client.tenant(request.Tenant), Permissions: request.Permissions, Version: request.Version}
 		// pings sends the pings for the current stream.
 		var pings *pinger
 		// entry collects a revision that is split over several messages.
 		var entry []byte
 		stream := &failover.Stream[internalpb.ReplicateResponse]{IdleTimeout: replicateIdleTimeout}
-		if r.Interrupted != nil {
-			stream.OnError = func(s *failover.Server, err error, _ bool) { r.Interrupted(errorOf(s.Addr, err)) }
+		if request.Interrupted != nil {
+			stream.OnError = func(s *failover.Server, err error, _ bool) { request.Interrupted(errorOf(s.Addr, err)) }
 		}
 
 		stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[internalpb.ReplicateResponse], error) {
@@ -123,7 +123,7 @@ func (in Internal) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[
 			pings = &pinger{}
 			// If Send fails, the next Recv returns the error.
 			_ = opened.Send(&internalpb.ReplicateRequest{Start: start, Ping: pings.next()})
-			go pings.send(ctx, opened, min(cmp.Or(r.MaxAge, defaultMaxAge)/pingsPerMaxAge, maxPingInterval))
+			go pings.send(ctx, opened, min(cmp.Or(request.MaxAge, defaultMaxAge)/pingsPerMaxAge, maxPingInterval))
 			return replicationStream{opened}, nil
 		}
 
@@ -170,7 +170,7 @@ func (in Internal) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[
 			return nil
 		}
 
-		if err := runStream(ctx, c, r.Tenant, stream, failover.Policy{Endless: true}); err != nil {
+		if err := runStream(ctx, client, request.Tenant, stream, failover.Policy{Endless: true}); err != nil {
 			yield(ReplicateMessage{}, err)
 		}
 	}

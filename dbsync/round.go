@@ -48,20 +48,20 @@ func (s *session) round(ctx context.Context) error {
 	}
 
 	follower := s.follower
-	r := &round{session: s, start: time.Now(), marks: scope{}, read: scope{}, hasAllMarks: map[tuple.Shape]bool{}, faults: slices.Clone(s.shapeFaults)}
-	r.isWhole = !r.start.Before(s.compareAt)
-	r.isRetry = len(s.stale) > 0 && !r.start.Before(s.retryAt)
-	r.retried = follower.badRows.mayHeal()
-	if len(r.retried) > fewRetriedRows && r.start.Before(s.retryRowsAt) {
-		r.retried = nil
+	current := &round{session: s, start: time.Now(), marks: scope{}, read: scope{}, hasAllMarks: map[tuple.Shape]bool{}, faults: slices.Clone(s.shapeFaults)}
+	current.isWhole = !current.start.Before(s.compareAt)
+	current.isRetry = len(s.stale) > 0 && !current.start.Before(s.retryAt)
+	current.retried = follower.badRows.mayHeal()
+	if len(current.retried) > fewRetriedRows && current.start.Before(s.retryRowsAt) {
+		current.retried = nil
 	}
 
 	clusterStart := s.rules.clusterNow()
-	comparison, err := r.compare(ctx)
+	comparison, err := current.compare(ctx)
 	if err != nil {
 		return err
 	}
-	guards, err := r.guards(ctx, comparison)
+	guards, err := current.guards(ctx, comparison)
 	if err != nil {
 		return err
 	}
@@ -70,13 +70,13 @@ func (s *session) round(ctx context.Context) error {
 		return err
 	}
 
-	r.findFaults(comparison)
-	if err := r.holdDeletions(ctx, comparison, guards); err != nil {
+	current.findFaults(comparison)
+	if err := current.holdDeletions(ctx, comparison, guards); err != nil {
 		return err
 	}
 
 	h := holdNothing
-	if len(s.stale) > 0 || obstacleOf(r.faults) != "" {
+	if len(s.stale) > 0 || obstacleOf(current.faults) != "" {
 		h = holdGrants
 	}
 	var rejection []Fault
@@ -92,26 +92,26 @@ func (s *session) round(ctx context.Context) error {
 	}
 
 	outcome := postgres.Outcome{Fence: s.fence, Compared: s.compared}
-	outcome.Keep = r.recordHeldBack(comparison, h, rejection)
+	outcome.Keep = current.recordHeldBack(comparison, h, rejection)
 	outcome.Stale = slices.Collect(maps.Keys(s.stale))
-	faults := r.allFaults(rejection)
+	faults := current.allFaults(rejection)
 	if h == holdNothing {
 		outcome.Token = token
 	} else {
 		outcome.Obstacle = obstacleOf(faults)
 	}
-	if err := r.source.Finish(ctx, outcome); err != nil {
+	if err := current.source.Finish(ctx, outcome); err != nil {
 		return err
 	}
 
-	s.db.OfferLease(!r.source.IsReadable())
+	s.db.OfferLease(!current.source.IsReadable())
 	s.isUndecided = outcome.Token == "" && outcome.Obstacle == ""
 	if h == holdNothing {
 		s.completeAt = clusterStart
-		follower.board.setCurrent(r.start)
+		follower.board.setCurrent(current.start)
 	}
 	s.report(ctx, faults)
-	r.publish(faults, len(comparison.Differences))
+	current.publish(faults, len(comparison.Differences))
 	return nil
 }
 

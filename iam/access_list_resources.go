@@ -23,24 +23,24 @@ type AllowedQuery struct {
 // granting roles to allUsers.
 const maxSearchedGrants = 5000
 
-// AllowedResources lists the stored resources that match q, in no particular order. Callers may list their
-// own access. For another subject, they need the listAccessBindings permission for q.Kind on q.Within.
+// AllowedResources lists the stored resources that match query, in no particular order. Callers may list their
+// own access. For another subject, they need the listAccessBindings permission for query.Kind on query.Within.
 //
 // The set of candidate resources is fixed when the first page is read, but access is checked again for each
 // page. If access to a resource is revoked in between, later pages omit the resource.
-func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQuery, p Page) ([]Resource, string, error) {
-	if err := q.Subject.check("subject"); err != nil {
+func (s *Service) AllowedResources(ctx context.Context, call *Call, query AllowedQuery, p Page) ([]Resource, string, error) {
+	if err := query.Subject.check("subject"); err != nil {
 		return nil, "", err
 	}
-	list, err := s.list(ctx, call, p, strings.Join([]string{"allowed", q.Subject.String(), q.Permission, q.Kind, q.Within.String()}, " "))
+	list, err := s.list(ctx, call, p, strings.Join([]string{"allowed", query.Subject.String(), query.Permission, query.Kind, query.Within.String()}, " "))
 	if err != nil {
 		return nil, "", err
 	}
-	if err := list.authorizeAllowedQuery(ctx, &q); err != nil {
+	if err := list.authorizeAllowedQuery(ctx, &query); err != nil {
 		return nil, "", err
 	}
 
-	m, err := s.memberships(list.current, q.Subject)
+	m, err := s.memberships(list.current, query.Subject)
 	if err != nil {
 		return nil, "", err
 	}
@@ -48,7 +48,7 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 
 	var page []Resource
 	position := -1
-	for r, err := range list.candidates(ctx, &q) {
+	for r, err := range list.candidates(ctx, &query) {
 		if err != nil {
 			return nil, "", err
 		}
@@ -57,7 +57,7 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 			continue
 		}
 
-		isAllowed, err := holds(ctx, list.current, identities, q.Permission, r)
+		isAllowed, err := holds(ctx, list.current, identities, query.Permission, r)
 		if err != nil {
 			return nil, "", err
 		}
@@ -70,7 +70,7 @@ func (s *Service) AllowedResources(ctx context.Context, call *Call, q AllowedQue
 		if err != nil {
 			return nil, "", err
 		}
-		if !slices.Contains(path, q.Within) {
+		if !slices.Contains(path, query.Within) {
 			continue
 		}
 

@@ -111,11 +111,11 @@ type PastDecision struct {
 //
 // The caller must currently have permission to list that resource's bindings, even to explain their own
 // access. If the resource has since been moved or deleted, the permission is checked at its former location.
-func (s *Service) ExplainPastDecision(ctx context.Context, call *Call, d PastDecision) (*Reasons, error) {
-	if err := d.Subject.check("subject"); err != nil {
+func (s *Service) ExplainPastDecision(ctx context.Context, call *Call, decision PastDecision) (*Reasons, error) {
+	if err := decision.Subject.check("subject"); err != nil {
 		return nil, err
 	}
-	if len(d.Path) == 0 || len(d.Path) > maxPath {
+	if len(decision.Path) == 0 || len(decision.Path) > maxPath {
 		return nil, invalid("past_decision.ancestors", "", "the path is empty or too long", "send the path of the decision")
 	}
 
@@ -123,15 +123,15 @@ func (s *Service) ExplainPastDecision(ctx context.Context, call *Call, d PastDec
 	if err != nil {
 		return nil, err
 	}
-	past, err := s.view(ctx, authz.Consistency{Mode: authz.Exactly, Token: d.Token})
+	past, err := s.view(ctx, authz.Consistency{Mode: authz.Exactly, Token: decision.Token})
 	if err != nil {
 		return nil, err
 	}
-	past.Time = d.Time
+	past.Time = decision.Time
 
-	// Use the first stored resource in the path. If there is none, use d.Path[0], for which permissionOn
+	// Use the first stored resource in the path. If there is none, use decision.Path[0], for which permissionOn
 	// returns a "not found" error.
-	resource := d.Path[max(0, slices.IndexFunc(d.Path, func(r Resource) bool { return resourceExists(past, r) }))]
+	resource := decision.Path[max(0, slices.IndexFunc(decision.Path, func(r Resource) bool { return resourceExists(past, r) }))]
 	permission, err := s.permissionOn(past, resource, "listAccessBindings")
 	if err != nil {
 		return nil, err
@@ -149,12 +149,12 @@ func (s *Service) ExplainPastDecision(ctx context.Context, call *Call, d PastDec
 		return nil, orElse(err, denied(caller.Subject, permission, resource))
 	}
 
-	out, err := s.reasons(ctx, past, d.Subject, d.Permission, resource)
+	out, err := s.reasons(ctx, past, decision.Subject, decision.Permission, resource)
 	if err != nil {
 		return nil, err
 	}
 	if !out.Allowed {
-		if err := s.suggestRoles(ctx, past, current, caller, d.Subject, d.Permission, out); err != nil {
+		if err := s.suggestRoles(ctx, past, current, caller, decision.Subject, decision.Permission, out); err != nil {
 			return nil, err
 		}
 	}

@@ -78,8 +78,8 @@ type BatchResult struct {
 
 // BatchAuthorize decides each action as Authorize would. If one action fails with an error, the whole request
 // fails.
-func (s *Service) BatchAuthorize(ctx context.Context, r *BatchRequest) (_ *BatchResult, err error) {
-	actions, field, err := r.actions()
+func (s *Service) BatchAuthorize(ctx context.Context, request *BatchRequest) (_ *BatchResult, err error) {
+	actions, field, err := request.actions()
 	if err != nil {
 		return nil, err
 	}
@@ -93,17 +93,17 @@ func (s *Service) BatchAuthorize(ctx context.Context, r *BatchRequest) (_ *Batch
 	)
 	defer func() {
 		for i, a := range actions {
-			query := func() authz.ReservedQuery { return loggedQuery(caller, r.Subject, a) }
-			s.tenant.RecordCheck(ctx, &view, r.Consistency.Mode, allowed[i], err, query)
+			query := func() authz.ReservedQuery { return loggedQuery(caller, request.Subject, a) }
+			s.tenant.RecordCheck(ctx, &view, request.Consistency.Mode, allowed[i], err, query)
 		}
 	}()
 
-	v, err := s.view(ctx, r.Consistency)
+	v, err := s.view(ctx, request.Consistency)
 	if err != nil {
 		return nil, err
 	}
 	view = *v
-	if caller, err = s.callerOfRequest(v, r.Token, r.APIKey, r.Signature, r.Subject); err != nil {
+	if caller, err = s.callerOfRequest(v, request.Token, request.APIKey, request.Signature, request.Subject); err != nil {
 		return nil, err
 	}
 
@@ -116,18 +116,18 @@ func (s *Service) BatchAuthorize(ctx context.Context, r *BatchRequest) (_ *Batch
 			}
 		}
 
-		result, err := s.decideAction(ctx, v, caller, a, r.Explain)
+		result, err := s.decideAction(ctx, v, caller, a, request.Explain)
 		if err != nil {
 			return nil, atField(fmt.Sprintf("%s[%d]", field, i), err)
 		}
 		allowed[i] = result.Allowed
 
-		if result.Allowed && r.Filter != AllResults {
+		if result.Allowed && request.Filter != AllResults {
 			continue
 		}
 		result.Index = i
 		out.Results = append(out.Results, result)
-		if r.Filter == FirstDenied {
+		if request.Filter == FirstDenied {
 			// The remaining actions are not decided, so keep them out of the decision log.
 			actions = actions[:i+1]
 			break

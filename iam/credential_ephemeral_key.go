@@ -37,12 +37,12 @@ const ephemeralPrefix = "ajx"
 // CreateEphemeralKey creates an ephemeral key. The key depends on the caller's token, and stops working when
 // that token expires or is revoked. A node accepts the key as soon as it has caught up with the consistency
 // token in call.Seen.
-func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r EphemeralKeyRequest) (*EphemeralKey, error) {
-	if r.Policy != "" {
+func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, request EphemeralKeyRequest) (*EphemeralKey, error) {
+	if request.Policy != "" {
 		return nil, invalid("policy", "", "session policies are not supported", "omit it, and grant the service account only the roles that it needs")
 	}
-	if !sessionNamePattern.MatchString(r.SessionName) {
-		return nil, invalid("session_name", r.SessionName, "invalid session name", "use 1 to 64 letters, digits and the characters _+=,.@-")
+	if !sessionNamePattern.MatchString(request.SessionName) {
+		return nil, invalid("session_name", request.SessionName, "invalid session name", "use 1 to 64 letters, digits and the characters _+=,.@-")
 	}
 
 	// Authenticate at the latest view, regardless of the consistency that the call requests.
@@ -54,12 +54,12 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 	}
 
 	claims := credential.Claims{ID: caller.TokenID, SubjectType: string(caller.Subject.Type), SubjectID: caller.Subject.ID, KeyID: caller.KeyID}
-	if r.AccountID == "" || r.AccountID == caller.Subject.ID {
+	if request.AccountID == "" || request.AccountID == caller.Subject.ID {
 		// Unlike other credentials, an ephemeral key has no scopes and cannot outlive the caller's token. It
 		// is therefore safe for an account with scopes to create one for itself.
 		err = s.systemChange(ctx, v).withCaller(caller).requireNoImpersonation(caller.Subject.String())
 	} else {
-		claims, err = s.impersonate(ctx, v, caller, r.AccountID)
+		claims, err = s.impersonate(ctx, v, caller, request.AccountID)
 	}
 	if err != nil {
 		return nil, err
@@ -69,7 +69,7 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 	if err := s.setLifetime(v, &claims, caller.ExpiresAt); err != nil {
 		return nil, asAccountInactive(err)
 	}
-	if end := claims.IssuedAt + int64(r.Duration/time.Second); r.Duration != 0 {
+	if end := claims.IssuedAt + int64(request.Duration/time.Second); request.Duration != 0 {
 		claims.ExpiresAt = min(claims.ExpiresAt, end)
 	}
 
@@ -79,13 +79,13 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 		return nil, err
 	}
 	if claims.SubjectID != caller.Subject.ID {
-		if err := s.recordCredential(v, call, caller, ephemeralKeyEvent, r.AccountID); err != nil {
+		if err := s.recordCredential(v, call, caller, ephemeralKeyEvent, request.AccountID); err != nil {
 			return nil, err
 		}
 	}
 
 	call.Seen = seen
-	session := &credential.Session{AccessKeyID: credential.NewID(ephemeralPrefix), Name: r.SessionName, Claims: claims}
+	session := &credential.Session{AccessKeyID: credential.NewID(ephemeralPrefix), Name: request.SessionName, Claims: claims}
 	token, secret := data.sessions.SignSession(session)
 	return &EphemeralKey{ID: session.AccessKeyID, Secret: secret, SessionToken: token, ExpiresAt: claims.ExpiresAt}, nil
 }

@@ -34,32 +34,32 @@ func (s *Service) CancelOperation(ctx context.Context, call *Call, id string) (*
 
 // cancel collects the writes that cancel an operation, and returns the canceled operation.
 func (c *change) cancel(id string) (*Operation, error) {
-	var op Operation
-	found, err := load(c.view, operationKey(id), &op)
-	if err != nil || !found || (op.Personal && op.CreatedBy != c.caller.Subject.ID) {
+	var operation Operation
+	found, err := load(c.view, operationKey(id), &operation)
+	if err != nil || !found || (operation.Personal && operation.CreatedBy != c.caller.Subject.ID) {
 		return nil, orElse(err, noOperation(id))
 	}
 
-	if err := c.caller.requireNotRevokedOn(c.view, op.scope(c.view)); err != nil {
+	if err := c.caller.requireNotRevokedOn(c.view, operation.scope(c.view)); err != nil {
 		return nil, err
 	}
 	// Check the permission first, so that errors do not reveal the operation's state to unauthorized callers.
-	if op.CreatedBy != c.caller.Subject.ID {
-		if err := c.authorizeDelete(op.Resource); err != nil {
+	if operation.CreatedBy != c.caller.Subject.ID {
+		if err := c.authorizeDelete(operation.Resource); err != nil {
 			return nil, err
 		}
 	}
 
-	if op.Done {
+	if operation.Done {
 		return nil, detailedError(apierr.InvalidState, apierr.Case("operation_done"), "the operation has finished", "it can no longer be canceled")
 	}
 
 	// Only an operation that waits for a deletion job can be canceled.
-	d := deletion{Resource: op.Resource}
+	d := deletion{Resource: operation.Resource}
 	if found, err := c.load(d.key(), &d); err != nil || !found || !slices.Contains(d.Operations, id) {
 		return nil, orElse(err, newError(apierr.OperationInProgress, "the operation cannot be canceled", "wait until it has finished"))
 	}
-	if err := c.cancelDeletion(op.Resource); err != nil {
+	if err := c.cancelDeletion(operation.Resource); err != nil {
 		return nil, err
 	}
 	if err := c.endJob(&d, true); err != nil {
@@ -67,23 +67,23 @@ func (c *change) cancel(id string) (*Operation, error) {
 	}
 
 	// Describe the cancellation in the result and in an audit event.
-	path, err := op.path(c.view)
+	path, err := operation.path(c.view)
 	if err != nil {
 		return nil, err
 	}
-	op.Done = true
-	op.Canceled = true
-	op.ModifiedAt = c.view.Time
+	operation.Done = true
+	operation.Canceled = true
+	operation.ModifiedAt = c.view.Time
 
-	e := c.call.event(op.Kind)
+	e := c.call.event(operation.Kind)
 	e.Status = EventCanceled
-	e.Operation = op.ID
+	e.Operation = operation.ID
 	e.setCaller(c.caller)
 	if err := c.locate(e, path); err != nil {
 		return nil, err
 	}
 	c.setEvent(e)
-	return &op, nil
+	return &operation, nil
 }
 
 // orElse returns err if it is not nil, else e.

@@ -59,15 +59,15 @@ type dataKey struct {
 // dataKey returns the data key at a view, or nil if none has been generated yet. If this node
 // lacks the master key, it fails with UNAVAILABLE, so that the client tries another node. A node
 // that has already decrypted the data key keeps using it after the master key is replaced.
-func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
-	record, ok := v.Record(dataKeyKey)
+func (s *Service) dataKey(view *authz.ReservedView) (*dataKey, error) {
+	record, ok := view.Record(dataKeyKey)
 	if !ok {
 		return nil, nil
 	}
 
 	// Stored records are immutable, so the cached key is current if its record has the same address.
 	cached := s.data.Load()
-	if restored, _ := v.Record(restoredKey); cached != nil && cached.restored != string(restored) {
+	if restored, _ := view.Record(restoredKey); cached != nil && cached.restored != string(restored) {
 		// The cluster was restored while this node was running, so the cached session key is stale.
 		cached = nil
 	}
@@ -76,11 +76,11 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 	}
 
 	var r dataKeyRecord
-	if _, err := load(v, dataKeyKey, &r); err != nil {
+	if _, err := load(view, dataKeyKey, &r); err != nil {
 		return nil, err
 	}
 
-	k := &dataKey{record: record, restored: restoredClusterID(v)}
+	k := &dataKey{record: record, restored: restoredClusterID(view)}
 	// If the record holds the same data key as before, reuse the decrypted copy. This works even without the
 	// new master key.
 	if cached != nil && cached.ID() == r.ID {
@@ -88,7 +88,7 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 		k.sessions = cached.sessions
 		k.decoy = cached.decoy
 	} else {
-		master, err := s.master(v)
+		master, err := s.master(view)
 		if err != nil {
 			return nil, asUnavailable(err)
 		}
@@ -100,7 +100,7 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 		decoy := newAccessKey(k.DataKey, decoyID, credential.NewAccessSecret())
 		// Fill in the fields, so that the decoy takes as long to decode as a real record.
 		decoy.AccountID = decoyID
-		decoy.CreatedAt = v.Time
+		decoy.CreatedAt = view.Time
 		k.decoy = encode(decoy)
 	}
 

@@ -166,11 +166,11 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 	defer func() { s.reportUse(TokenCreated, idTokenCredential, "", "", err) }()
 
 	for range maxAttempts {
-		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
+		view, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 		if err != nil {
 			return nil, err
 		}
-		p, err := providerAt(v, federationID)
+		p, err := providerAt(view, federationID)
 		if err != nil {
 			return nil, err
 		}
@@ -188,7 +188,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 			return nil, err
 		}
 
-		c := s.systemChange(ctx, v)
+		c := s.systemChange(ctx, view)
 		c.write.IsMaintenance = false
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(federationID)})
 		claims.TrustEmail = p.TrustEmail
@@ -206,10 +206,10 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		}
 
 		// Read a view that includes the new login and, if it was just created, the user.
-		if v, err = s.view(ctx, authz.Consistency{Mode: authz.AtLeast, Token: token}); err != nil {
+		if view, err = s.view(ctx, authz.Consistency{Mode: authz.AtLeast, Token: token}); err != nil {
 			return nil, err
 		}
-		session, err := s.session(v, call, l)
+		session, err := s.session(view, call, l)
 		if err != nil {
 			return nil, err
 		}

@@ -28,27 +28,27 @@ func (s *Service) Move(ctx context.Context, call *Call, r Resource, folderID str
 	return s.change(ctx, call, "MoveResource", "Move resource", func(c *change) error { return c.move(r, Resource{FolderKind, folderID}) })
 }
 
-// move collects the writes that move r to the destination folder. It cannot create a cycle or deepen the
+// move collects the writes that move resource to the destination folder. It cannot create a cycle or deepen the
 // tree, because a folder is never below a registered resource.
-func (c *change) move(r, to Resource) error {
-	kind, err := c.authorizeRegistration(r)
+func (c *change) move(resource, to Resource) error {
+	kind, err := c.authorizeRegistration(resource)
 	if err != nil {
 		return err
 	}
-	path, err := c.requireActive(r)
+	path, err := c.requireActive(resource)
 	if err != nil {
 		return err
 	}
 
 	if !slices.Contains(kind.Parents, FolderKind) {
-		return invalid("resource.kind", r.Kind, fmt.Sprintf("a %s cannot be in a folder", r.Kind), "it can only be in a "+strings.Join(kind.Parents, " or a "))
+		return invalid("resource.kind", resource.Kind, fmt.Sprintf("a %s cannot be in a folder", resource.Kind), "it can only be in a "+strings.Join(kind.Parents, " or a "))
 	}
 	from := slices.IndexFunc(path, func(p Resource) bool { return p.Kind == FolderKind })
 	if from < 0 {
-		return invalid("resource", r.String(), "the resource is not in a folder", "register a new resource in the folder instead")
+		return invalid("resource", resource.String(), "the resource is not in a folder", "register a new resource in the folder instead")
 	}
 
-	if err := c.authorizeMove(r, path[from:], to); err != nil {
+	if err := c.authorizeMove(resource, path[from:], to); err != nil {
 		return err
 	}
 	destination, err := c.requireActive(to)
@@ -61,23 +61,23 @@ func (c *change) move(r, to Resource) error {
 
 	// Reject a resource that is being unregistered. If it has many bindings, it keeps its parent until a job
 	// has removed them.
-	job := deletion{Resource: r}
+	job := deletion{Resource: resource}
 	if isUnregistered, err := c.load(job.key(), &job); err != nil || isUnregistered {
-		return orElse(err, beingDeleted(r))
+		return orElse(err, beingDeleted(resource))
 	}
 
-	c.op.Resource = r
+	c.op.Resource = resource
 	c.op.Parent = to
 	if path[1] == to {
 		return nil
 	}
 
-	if err := c.requireNoAccounts(r); err != nil {
+	if err := c.requireNoAccounts(resource); err != nil {
 		return err
 	}
-	c.remove(r.parentTuple(path[1]))
-	c.add(r.parentTuple(to))
-	c.newPath = append([]Resource{r}, destination...)
+	c.remove(resource.parentTuple(path[1]))
+	c.add(resource.parentTuple(to))
+	c.newPath = append([]Resource{resource}, destination...)
 	return nil
 }
 

@@ -108,15 +108,15 @@ func (s *Service) callerOfToken(v *authz.ReservedView, token string) (*Principal
 // callerOfClaims returns the caller for a token's verified claims, from the cache if possible. It checks that
 // the token is not revoked, and that its subject and credential are still valid. The session name is empty
 // except for ephemeral access keys.
-func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *credential.Claims, session string) (*Principal, error) {
-	if claims.TimeResets < v.TimeResets() {
+func (s *Service) callerOfClaims(view *authz.ReservedView, key callerKey, claims *credential.Claims, session string) (*Principal, error) {
+	if claims.TimeResets < view.TimeResets() {
 		return nil, newError(apierr.IAMTokenExpired, "The token has expired, because an operator has reset the time since it was issued", "get a new one")
 	}
-	if isFromFuture(v, claims.IssuedAt*1e9) {
+	if isFromFuture(view, claims.IssuedAt*1e9) {
 		return nil, newError(apierr.IAMTokenExpired, "The token was issued while the clocks were ahead", "get a new one")
 	}
 
-	if c := s.callers.find(v, key); c != nil {
+	if c := s.callers.find(view, key); c != nil {
 		return c, nil
 	}
 
@@ -129,20 +129,20 @@ func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *c
 		SessionName:  session,
 	}
 
-	if err := p.requireNotRevoked(v); err != nil {
+	if err := p.requireNotRevoked(view); err != nil {
 		return nil, err
 	}
 	for _, who := range []Subject{p.Subject, p.Impersonator} {
-		if err := p.requireUsable(v, who); err != nil {
+		if err := p.requireUsable(view, who); err != nil {
 			return nil, err
 		}
 	}
-	if err := p.requireCredential(v, claims); err != nil {
+	if err := p.requireCredential(view, claims); err != nil {
 		return nil, err
 	}
 
 	if p.Subject.Type != UserAccount {
-		path, err := homeOf(v, p.Subject, "")
+		path, err := homeOf(view, p.Subject, "")
 		if err != nil {
 			return nil, err
 		}
@@ -150,7 +150,7 @@ func (s *Service) callerOfClaims(v *authz.ReservedView, key callerKey, claims *c
 			p.organization = path[len(path)-1].ID
 		}
 	}
-	return p, s.completeCaller(v, key, p)
+	return p, s.completeCaller(view, key, p)
 }
 
 // isFromFuture reports whether a credential's issue time, in Unix nanoseconds, is more than a minute after

@@ -94,25 +94,25 @@ type Server struct {
 // New returns a Server. Its health is NOT_SERVING until SetReady(true) is called.
 func New(config Config) *Server {
 	config = config.withDefaults()
-	s := &Server{Config: config, health: health.NewServer(), paths: http.NewServeMux()}
-	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.methods = map[string]*method{}
-	s.pools = newPools(config)
-	s.unauthenticated = newRejectionLog(config.Log, "rejected requests without a valid key")
-	s.overLimit = newRejectionLog(config.Log, "rejected requests above a limit")
-	s.conns = newConnTable(config.MaxConnections, config.TrustedProxies, s.overLimit)
+	server := &Server{Config: config, health: health.NewServer(), paths: http.NewServeMux()}
+	server.stopping, server.stop = context.WithCancel(context.Background())
+	server.methods = map[string]*method{}
+	server.pools = newPools(config)
+	server.unauthenticated = newRejectionLog(config.Log, "rejected requests without a valid key")
+	server.overLimit = newRejectionLog(config.Log, "rejected requests above a limit")
+	server.conns = newConnTable(config.MaxConnections, config.TrustedProxies, server.overLimit)
 	if config.MaxTokenBytes > 0 {
 		// With long headers, an anonymous connection can take about twice as much memory.
-		s.conns.maxAnonymous = max(s.conns.maxAnonymous/2, 2)
+		server.conns.maxAnonymous = max(server.conns.maxAnonymous/2, 2)
 	}
-	s.slowLog = newSlowLog(config.Log, config.SlowRequestThreshold)
-	s.port = newPort(config, s.conns, s.stopping)
+	server.slowLog = newSlowLog(config.Log, config.SlowRequestThreshold)
+	server.port = newPort(config, server.conns, server.stopping)
 
-	// The gRPC server accepts all connections, and s.port hands the HTTP ones to the HTTP server.
-	s.grpc = grpc.NewServer(
+	// The gRPC server accepts all connections, and server.port hands the HTTP ones to the HTTP server.
+	server.grpc = grpc.NewServer(
 		grpc.StaticStreamWindowSize(streamWindow),
 		grpc.StaticConnWindowSize(connWindow),
-		grpc.MaxHeaderListSize(uint32(s.port.maxHeaders)),
+		grpc.MaxHeaderListSize(uint32(server.port.maxHeaders)),
 		grpc.MaxConcurrentStreams(maxConnStreams),
 		grpc.ConnectionTimeout(connectTimeout),
 		// Without MaxConnectionAgeGrace, the streams of an old connection may stay open forever.
@@ -121,19 +121,19 @@ func New(config Config) *Server {
 		grpc.WaitForHandlers(true),
 		grpc.NumStreamWorkers(streamWorkers),
 		grpc.ForceServerCodecV2(outgoingCodec{}),
-		grpc.Creds(s.port),
-		grpc.InTapHandle(s.admitHeaders),
+		grpc.Creds(server.port),
+		grpc.InTapHandle(server.admitHeaders),
 	)
 
-	s.http = &http.Server{
-		Handler:           s.port.renewHTTP(s.port.rejectGRPC(rejectLongURLs(s.paths))),
+	server.http = &http.Server{
+		Handler:           server.port.renewHTTP(server.port.rejectGRPC(rejectLongURLs(server.paths))),
 		ReadHeaderTimeout: connectTimeout,
 		ReadTimeout:       config.MaxStall,
 		WriteTimeout:      2 * config.MaxStall, // includes the time to read the body and compute the response
 		IdleTimeout:       keepaliveTime,
 		MaxHeaderBytes:    httpHeaderBytes(config.MaxTokenBytes) - 4<<10, // net/http reads 4 to 8 KiB more
 		ErrorLog:          slog.NewLogLogger(config.Log.Handler(), slog.LevelDebug),
-		// The type assertions below cannot fail, because every connection comes from s.port.
+		// The type assertions below cannot fail, because every connection comes from server.port.
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), LocalAddr: c.LocalAddr(), AuthInfo: c.(*conn)})
 		},
@@ -146,12 +146,12 @@ func New(config Config) *Server {
 
 	// Set up the parts that every server has: the allowed origins, the health service and the handler for
 	// unknown paths.
-	s.allowOrigins(config.CORSAllowedOrigins)
-	healthService := Service{Desc: &healthpb.Health_ServiceDesc, Impl: s.health, Rules: healthRules, Bare: true, MaxRequestBytes: 1 << 10}
-	s.grpc.RegisterService(s.wrapService(healthService), s.health)
-	s.addHealthService("")
-	s.Handle(unknownPath)
-	return s
+	server.allowOrigins(config.CORSAllowedOrigins)
+	healthService := Service{Desc: &healthpb.Health_ServiceDesc, Impl: server.health, Rules: healthRules, Bare: true, MaxRequestBytes: 1 << 10}
+	server.grpc.RegisterService(server.wrapService(healthService), server.health)
+	server.addHealthService("")
+	server.Handle(unknownPath)
+	return server
 }
 
 var healthRules = Rules{

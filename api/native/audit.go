@@ -164,49 +164,49 @@ var auditKinds = map[audit.Kind]pembav1.AuditRecord_Kind{
 	audit.Credential:   pembav1.AuditRecord_KIND_CREDENTIAL,
 }
 
-func protoRecord(r *audit.Record) *pembav1.AuditRecord {
+func protoRecord(record *audit.Record) *pembav1.AuditRecord {
 	out := &pembav1.AuditRecord{
-		Id:               r.ID,
-		Kind:             auditKinds[r.Kind],
-		EventTime:        timestamppb.New(r.Time),
-		Revision:         r.Revision,
-		Tenant:           r.Tenant,
-		Caller:           r.Caller,
-		CallerAddress:    r.Address,
-		RequestId:        r.RequestID,
-		DeletedTuples:    protoTuples(r.Deleted),
-		WrittenTuples:    protoTuples(r.Written),
-		RecordKeys:       r.Records,
-		Schema:           r.Schema,
-		IamEvent:         r.Event,
-		GapStartRevision: r.After,
-		StartToken:       r.TokenBefore,
-		EndToken:         r.TokenAfter,
-		Checks:           protoChecks(r.Checks),
-		MetadataJson:     r.Metadata,
-		CorrelationId:    r.CorrelationID,
+		Id:               record.ID,
+		Kind:             auditKinds[record.Kind],
+		EventTime:        timestamppb.New(record.Time),
+		Revision:         record.Revision,
+		Tenant:           record.Tenant,
+		Caller:           record.Caller,
+		CallerAddress:    record.Address,
+		RequestId:        record.RequestID,
+		DeletedTuples:    protoTuples(record.Deleted),
+		WrittenTuples:    protoTuples(record.Written),
+		RecordKeys:       record.Records,
+		Schema:           record.Schema,
+		IamEvent:         record.Event,
+		GapStartRevision: record.After,
+		StartToken:       record.TokenBefore,
+		EndToken:         record.TokenAfter,
+		Checks:           protoChecks(record.Checks),
+		MetadataJson:     record.Metadata,
+		CorrelationId:    record.CorrelationID,
 	}
 
-	if r.Kind == audit.Write {
-		out.MetadataComplete = !r.IsMetadataCut
-		out.ContextsComplete = !r.HasOmittedContexts
+	if record.Kind == audit.Write {
+		out.MetadataComplete = !record.IsMetadataCut
+		out.ContextsComplete = !record.HasOmittedContexts
 	}
 
 	// Count is positive only in records that describe API calls.
-	if r.Count > 0 {
-		out.Call = &pembav1.AuditCall{NodeId: r.Node, Method: r.Method, CodeName: r.Code, ErrorReason: r.Reason, Message: r.Message, Count: uint64(r.Count)}
-		if !r.Last.IsZero() {
-			out.Call.LastTime = timestamppb.New(r.Last)
+	if record.Count > 0 {
+		out.Call = &pembav1.AuditCall{NodeId: record.Node, Method: record.Method, CodeName: record.Code, ErrorReason: record.Reason, Message: record.Message, Count: uint64(record.Count)}
+		if !record.Last.IsZero() {
+			out.Call.LastTime = timestamppb.New(record.Last)
 		}
 	} else {
-		out.ChangeReason = r.Reason
+		out.ChangeReason = record.Reason
 	}
 
-	if r.Kind == audit.TimeChange {
-		out.TimeResetMessage = r.Message
+	if record.Kind == audit.TimeChange {
+		out.TimeResetMessage = record.Message
 	}
-	if r.Kind == audit.KeysFile {
-		out.KeysFile = &pembav1.KeysFileChange{NodeId: r.Node, Message: r.Message}
+	if record.Kind == audit.KeysFile {
+		out.KeysFile = &pembav1.KeysFileChange{NodeId: record.Node, Message: record.Message}
 	}
 	return out
 }

@@ -51,7 +51,7 @@ func read(file string) (*openapi3.T, error) {
 
 // convert merges the descriptions of the native API and the IAM API, and writes the result to the output
 // file. It also corrects their security schemes, errors and streams.
-func convert(nativeFile, iamFile, to string) error {
+func convert(nativeFile, iamFile, outFile string) error {
 	doc, err := read(nativeFile)
 	if err != nil {
 		return err
@@ -99,7 +99,7 @@ func convert(nativeFile, iamFile, to string) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(to, append(text, '\n'), 0o666)
+	return os.WriteFile(outFile, append(text, '\n'), 0o666)
 }
 
 // describeStream corrects the description of a streaming method's response, and leaves other responses alone.

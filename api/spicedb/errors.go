@@ -145,36 +145,36 @@ func statusOf(e *authz.Error) error {
 // maxErrorText limits the length of an error message, in bytes.
 const maxErrorText = 1200
 
-// refine returns the most specific SpiceDB code and reason for e. It also fills in the metadata entries that
+// refine returns the most specific SpiceDB code and reason for failure. It also fills in the metadata entries that
 // SpiceDB's clients expect for that reason.
-func refine(e *authz.Error, metadata map[string]string) errorMapping {
+func refine(failure *authz.Error, metadata map[string]string) errorMapping {
 	switch {
-	case e.Field == "cursor" && e.Code() == apierr.CodeInvalidArgument:
+	case failure.Field == "cursor" && failure.Code() == apierr.CodeInvalidArgument:
 		return mappingOf(apierr.InvalidCursor)
-	case e.Field == "metadata" && e.Reason == apierr.RequestTooLarge:
+	case failure.Field == "metadata" && failure.Reason == apierr.RequestTooLarge:
 		metadata["maximum_allowed_metadata_byte_size"] = strconv.Itoa(authz.MaxMetadataBytes)
 		return metadataTooLong
 	}
 
-	if chosen, ok := errors.AsType[errorMapping](e.Err); ok {
+	if chosen, ok := errors.AsType[errorMapping](failure.Err); ok {
 		return chosen
 	}
-	if unknown, ok := errors.AsType[*schema.UnknownNameError](e.Err); ok {
-		return refineUnknown(e.Reason, unknown.Value, unknown.Type, metadata)
+	if unknown, ok := errors.AsType[*schema.UnknownNameError](failure.Err); ok {
+		return refineUnknown(failure.Reason, unknown.Value, unknown.Type, metadata)
 	}
-	if rejected, ok := errors.AsType[*schema.NotAllowedError](e.Err); ok && e.Reason == apierr.SchemaViolation {
+	if rejected, ok := errors.AsType[*schema.NotAllowedError](failure.Err); ok && failure.Reason == apierr.SchemaViolation {
 		return refineNotAllowed(rejected, metadata)
 	}
 
-	switch e.Reason {
+	switch failure.Reason {
 	case apierr.InvalidField:
-		if e.Value == tuple.Wildcard {
+		if failure.Value == tuple.Wildcard {
 			return wildcardNotAllowed
-		} else if strings.Contains(e.Field, "filter") {
+		} else if strings.Contains(failure.Field, "filter") {
 			return invalidFilter
 		}
 	case apierr.InvalidSchema:
-		first, ok := errors.AsType[*schema.Error](e.Err)
+		first, ok := errors.AsType[*schema.Error](failure.Err)
 		if ok && first.Line > 0 {
 			// SpiceDB counts lines and columns from 0.
 			line, column := strconv.Itoa(first.Line-1), strconv.Itoa(first.Column-1)
@@ -186,22 +186,22 @@ func refine(e *authz.Error, metadata map[string]string) errorMapping {
 			return schemaSyntax
 		}
 	case apierr.InvalidContext, apierr.CaveatError:
-		metadata["caveat_name"] = e.Metadata["caveat"]
+		metadata["caveat_name"] = failure.Metadata["caveat"]
 	case apierr.QueryLimitExceeded:
-		if e.Detail == apierr.LimitDepth || e.Detail == apierr.LimitNestedOperators {
-			metadata["maximum_depth_allowed"] = e.Metadata["limit"]
+		if failure.Detail == apierr.LimitDepth || failure.Detail == apierr.LimitNestedOperators {
+			metadata["maximum_depth_allowed"] = failure.Metadata["limit"]
 			return tooDeep
 		}
 	case apierr.TupleAlreadyExists, apierr.DuplicateUpdate:
-		metadata["relationship"] = e.Value
-		if t, err := tuple.ParseTuple(e.Value); err == nil {
+		metadata["relationship"] = failure.Value
+		if t, err := tuple.ParseTuple(failure.Value); err == nil {
 			maps.Copy(metadata, map[string]string{
 				"resource_type": t.Object.Type, "resource_object_id": t.Object.ID, "resource_relation": t.Relation,
 				"subject_type": t.Subject.Type, "subject_object_id": t.Subject.ID, "subject_relation": t.Subject.Relation,
 			})
 		}
 	}
-	return mappingOf(e.Reason)
+	return mappingOf(failure.Reason)
 }
 
 // These patterns match the names that SpiceDB's schema language allows. Any other name is reported as

@@ -23,13 +23,13 @@ const (
 
 // measureEdge starts a node and an edge that follows it. It measures the edge's startup time and memory, the
 // check throughput of both, and the replication delay of writes.
-func measureEdge(ctx context.Context, p *publisher, section *results.Section) (err error) {
-	population, err := bench.NewPopulation(workload.Plan{Workload: workload.Docs, Tuples: p.setting.peerTuples, Seed: 1})
+func measureEdge(ctx context.Context, pub *publisher, section *results.Section) (err error) {
+	population, err := bench.NewPopulation(workload.Plan{Workload: workload.Docs, Tuples: pub.setting.peerTuples, Seed: 1})
 	if err != nil {
 		return err
 	}
 
-	c := &comparison{options: p.options}
+	c := &comparison{options: pub.options}
 	defer func() { err = errors.Join(err, c.end(ctx)) }()
 	c.spawned, err = bench.StartNode(ctx, c.spawn)
 	if err != nil {
@@ -63,7 +63,7 @@ func measureEdge(ctx context.Context, p *publisher, section *results.Section) (e
 	c.cleanups = append(c.cleanups, edge.close)
 	edge.tenant = node.tenant
 
-	m := meter{population: population, duration: p.setting.duration, rounds: p.setting.rounds, timeout: rivalTimeout, verify: 100, order: 1}
+	m := meter{population: population, duration: pub.setting.duration, rounds: pub.setting.rounds, timeout: rivalTimeout, verify: 100, order: 1}
 	m.systems = []*system{{name: pembaName, backend: node, pids: []int{c.spawned.Process().Pid}}, {name: edgeName, backend: edge, pids: []int{pid}}}
 	checks, err := m.measureAll(ctx, point{Op: bench.Check, Callers: edgeCallers})
 	if err != nil {
@@ -71,7 +71,7 @@ func measureEdge(ctx context.Context, p *publisher, section *results.Section) (e
 	}
 	busyMemory := proc.ResidentMemory(pid)
 
-	delays, err := measureDelays(ctx, node.clients()[0], edge.clients()[0], population, p.setting.commits)
+	delays, err := measureDelays(ctx, node.clients()[0], edge.clients()[0], population, pub.setting.commits)
 	if err != nil {
 		return fmt.Errorf("measure the delay of writes: %w", err)
 	}

@@ -79,9 +79,9 @@ func measureProduction(ctx context.Context, p *publisher, section *results.Secti
 
 // startSecureCluster starts nodes with certificates and a key that it generates in dir. It returns the CLI's
 // connection flags, and a connection to each node. The nodes run until c.end is called.
-func (c *comparison) startSecureCluster(ctx context.Context, p *publisher, dir string) (servers string, conns []*grpc.ClientConn, err error) {
+func (c *comparison) startSecureCluster(ctx context.Context, pub *publisher, dir string) (servers string, conns []*grpc.ClientConn, err error) {
 	// All nodes have the same host, so they can share a certificate.
-	if err := p.command(ctx, c.spawn, "config", "init", "--hosts", "127.0.0.1", "--out", dir).Run(); err != nil {
+	if err := pub.command(ctx, c.spawn, "config", "init", "--hosts", "127.0.0.1", "--out", dir).Run(); err != nil {
 		return "", nil, fmt.Errorf("generate the certificates: %w", err)
 	}
 	key, err := os.ReadFile(dir + "/admin.key")
@@ -126,7 +126,7 @@ func (c *comparison) startSecureCluster(ctx context.Context, p *publisher, dir s
 
 	servers = fmt.Sprintf("--addr %s --tls-ca %s/ca.crt --key-file %s/admin.key", strings.Join(addrs, ","), dir, dir)
 	args := fmt.Sprintf("cluster status --wait --voters %d --timeout 1m %s", productionNodes, servers)
-	if out, err := p.command(ctx, c.spawn, strings.Fields(args)...).Output(); err != nil {
+	if out, err := pub.command(ctx, c.spawn, strings.Fields(args)...).Output(); err != nil {
 		return "", nil, fmt.Errorf("wait for the cluster: %w\n%s", err, out)
 	}
 	return servers, conns, nil

@@ -43,8 +43,8 @@ END $$`
 
 // measureSync measures how fast "pemba sync follow" copies a table, and how long a later commit takes
 // to reach pemba.
-func measureSync(ctx context.Context, p *publisher, section *results.Section) (err error) {
-	c := &comparison{options: p.options}
+func measureSync(ctx context.Context, pub *publisher, section *results.Section) (err error) {
+	c := &comparison{options: pub.options}
 	defer func() { err = errors.Join(err, c.end(ctx)) }()
 	db, _, err := c.startPostgres()
 	if err != nil {
@@ -63,20 +63,20 @@ func measureSync(ctx context.Context, p *publisher, section *results.Section) (e
 	if err := errors.Join(os.WriteFile(schema, []byte(syncSchema), 0o600), os.WriteFile(file, []byte(syncFile), 0o600)); err != nil {
 		return err
 	}
-	if err := p.command(ctx, c.spawn, "schema", "write", schema, "--addr", c.spawned.Addr).Run(); err != nil {
+	if err := pub.command(ctx, c.spawn, "schema", "write", schema, "--addr", c.spawned.Addr).Run(); err != nil {
 		return fmt.Errorf("write the schema: %w", err)
 	}
 
-	triggers, err := p.command(ctx, c.spawn, "sync", "sql", file, "--role", "bench").Output()
+	triggers, err := pub.command(ctx, c.spawn, "sync", "sql", file, "--role", "bench").Output()
 	if err != nil {
 		return fmt.Errorf("generate the triggers: %w", err)
 	}
-	rows := p.setting.tuples
+	rows := pub.setting.tuples
 	if _, err := db.Query(fmt.Sprintf(syncTables, rows) + ";\n" + string(triggers)); err != nil {
 		return err
 	}
 
-	follower := p.command(ctx, c.spawn, "sync", "follow", "bench", "--addr", c.spawned.Addr)
+	follower := pub.command(ctx, c.spawn, "sync", "follow", "bench", "--addr", c.spawned.Addr)
 	follower.Env = append(os.Environ(), "PEMBA_SOURCE_DATABASE_URL="+db.URI())
 	start := time.Now()
 	if err := c.startProcess(follower); err != nil {
@@ -87,7 +87,7 @@ func measureSync(ctx context.Context, p *publisher, section *results.Section) (e
 	}
 	copyRate := float64(rows) / time.Since(start).Seconds()
 
-	if _, err := db.Query(fmt.Sprintf(syncCommits, p.setting.commits)); err != nil {
+	if _, err := db.Query(fmt.Sprintf(syncCommits, pub.setting.commits)); err != nil {
 		return err
 	}
 	percentiles, err := db.Query(syncPercentiles)
@@ -100,7 +100,7 @@ func measureSync(ctx context.Context, p *publisher, section *results.Section) (e
 	}
 
 	section.Text = fmt.Sprintf("`pemba sync follow` copies a table of %s rows to one node. Then %d transactions insert one row each, one after another,\n"+
-		"and each waits for a token after its commit.\n", numfmt.Thousands(float64(rows)), p.setting.commits)
+		"and each waits for a token after its commit.\n", numfmt.Thousands(float64(rows)), pub.setting.commits)
 	section.Figures = []results.Figure{
 		{Name: "rate", Value: roundedCount(copyRate), Meaning: "tuples per second in the initial sync"},
 		{Name: "p50", Value: roundedTime(p50), Meaning: "the median time from a commit to its token"},

@@ -90,18 +90,18 @@ type publisher struct {
 
 // runSetting measures the chosen sections and prints them. With --publish, it writes each section to the
 // results page as soon as it is measured. After a failure, it continues with the next section.
-func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
-	chosen, err := o.chosenSections()
+func runSetting(ctx context.Context, opts *options, out, log io.Writer) error {
+	chosen, err := opts.chosenSections()
 	if err != nil {
 		return err
 	}
-	if o.publish {
+	if opts.publish {
 		// Fail now, not after the measurements.
 		if _, err := os.Stat("bench/results"); err != nil {
 			return fmt.Errorf("--publish runs in the root of the repository: %w", err)
 		}
-		if strings.HasSuffix(versionOf(ctx, o.spawn), " devel") {
-			return fmt.Errorf("--publish: %s does not know its commit, so nobody could repeat the results; build it in a git clone with GOFLAGS=-buildvcs=true", o.spawn)
+		if strings.HasSuffix(versionOf(ctx, opts.spawn), " devel") {
+			return fmt.Errorf("--publish: %s does not know its commit, so nobody could repeat the results; build it in a git clone with GOFLAGS=-buildvcs=true", opts.spawn)
 		}
 	}
 
@@ -110,7 +110,7 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 		titles = append(titles, s.title)
 	}
 
-	p := &publisher{options: o, setting: settings[o.setting], log: log}
+	p := &publisher{options: opts, setting: settings[opts.setting], log: log}
 	var failures []error
 	for _, s := range chosen {
 		fmt.Fprintln(log, "measuring", s.name)
@@ -130,7 +130,7 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 			return err
 		}
 
-		if !o.publish {
+		if !opts.publish {
 			continue
 		}
 		if err := results.Merge(".", measured, titles); err != nil {
@@ -138,7 +138,7 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 		}
 	}
 
-	if o.publish {
+	if opts.publish {
 		failures = append(failures, results.UpdatePages("."))
 	}
 	return errors.Join(failures...)

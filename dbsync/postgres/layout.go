@@ -52,52 +52,52 @@ func withFamily(oids string) string {
 // newLayout builds the layout for a query that v has verified successfully.
 func (v *verifier) newLayout(ctx context.Context) (*layout, error) {
 	s := v.snapshot
-	l := &layout{report: v.report, query: v.query, hasPolicies: v.hasPolicies, functions: v.functions, operators: v.operators}
+	result := &layout{report: v.report, query: v.query, hasPolicies: v.hasPolicies, functions: v.functions, operators: v.operators}
 	for _, e := range v.relations {
-		l.tables = append(l.tables, e.oid)
+		result.tables = append(result.tables, e.oid)
 		if e.kind == partitionedTableKind {
-			l.partitioned = append(l.partitioned, e.oid)
+			result.partitioned = append(result.partitioned, e.oid)
 		}
 	}
-	slices.Sort(l.tables)
-	l.tables = slices.Compact(l.tables)
+	slices.Sort(result.tables)
+	result.tables = slices.Compact(result.tables)
 
 	// Lock only the views that the role can read. The others are nested inside these, and PostgreSQL locks
 	// nested views automatically, without requiring privileges on them.
 	views, err := s.run(ctx, `SELECT oid::regclass FROM pg_class WHERE relkind = 'v' AND has_schema_privilege(relnamespace, 'USAGE')
-		AND has_table_privilege(oid, 'SELECT') AND oid = ANY (`+array(l.tables, "oid")+")")
+		AND has_table_privilege(oid, 'SELECT') AND oid = ANY (`+array(result.tables, "oid")+")")
 	if err != nil {
 		return nil, err
 	}
-	l.locked = append(slices.Concat(views...), listedTables(v.relation)...)
+	result.locked = append(slices.Concat(views...), listedTables(v.relation)...)
 	// Taking the locks verifies that the role has the necessary privileges.
-	if _, err := s.run(ctx, lockStatement(l.locked)); err != nil {
+	if _, err := s.run(ctx, lockStatement(result.locked)); err != nil {
 		return nil, err
 	}
 
-	l.enums, l.composites, err = s.expandTypes(ctx, v.types)
+	result.enums, result.composites, err = s.expandTypes(ctx, v.types)
 	if err != nil {
 		return nil, err
 	}
-	catalog, err := s.readCatalog(ctx, l)
+	catalog, err := s.readCatalog(ctx, result)
 	if err != nil {
 		return nil, err
 	}
-	l.fingerprint, _ = catalog.describe(l)
+	result.fingerprint, _ = catalog.describe(result)
 
 	// Read the names after the fingerprint. In the opposite order, a concurrent change could leave outdated
 	// names next to a current fingerprint.
-	rows, err := s.run(ctx, "SELECT "+l.currentNames())
+	rows, err := s.run(ctx, "SELECT "+result.currentNames())
 	if err != nil {
 		return nil, err
 	}
-	l.names = rows[0][0]
+	result.names = rows[0][0]
 
-	if l.hasPolicies {
+	if result.hasPolicies {
 		// Check the policies again, because a role may have changed since they were first checked.
 		_, err = v.parse(ctx)
 	}
-	return l, err
+	return result, err
 }
 
 // listedTables returns the quoted names of a relation's tables.

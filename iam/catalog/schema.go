@@ -70,9 +70,9 @@ type base struct {
 	classOf []int
 }
 
-// newBase computes the classes of c's roles and permissions.
-func newBase(c *Catalog) (*base, error) {
-	b := &base{classOf: make([]int, len(c.permissions))}
+// newBase computes the classes of catalog's roles and permissions.
+func newBase(catalog *Catalog) (*base, error) {
+	result := &base{classOf: make([]int, len(catalog.permissions))}
 	class := map[string]int{}
 	size := 0
 
@@ -82,43 +82,43 @@ func newBase(c *Catalog) (*base, error) {
 		key := holders.key()
 		n, known := class[key]
 		if !known {
-			n = len(b.classes)
+			n = len(result.classes)
 			class[key] = n
-			b.classes = append(b.classes, holders)
+			result.classes = append(result.classes, holders)
 			for i := range holders.all() {
-				size += len(c.roles[i].ID) + len(rolePrefix) + len(" + ")
+				size += len(catalog.roles[i].ID) + len(rolePrefix) + len(" + ")
 			}
 		}
 		return n
 	}
 
 	var relations, names strings.Builder
-	roleClass := make([]int, len(c.roles))
-	for i, r := range c.roles {
+	roleClass := make([]int, len(catalog.roles))
+	for i, r := range catalog.roles {
 		relations.WriteString("\trelation " + RelationOf(r.ID) + ": " + holderTypes)
 		roleClass[i] = classFor(r.holders)
 	}
 
-	for i, holders := range c.holdersOf() {
-		b.classOf[i] = -1
+	for i, holders := range catalog.holdersOf() {
+		result.classOf[i] = -1
 		if holders != nil {
-			b.classOf[i] = classFor(holders)
+			result.classOf[i] = classFor(holders)
 		}
 		if size > maxBase {
 			return nil, fmt.Errorf("catalog: more than %d bytes of schema: too many roles and permissions that are shared in too many ways", maxBase)
 		}
 	}
 
-	for n, holders := range b.classes {
-		writeClass(&names, c, n, holders)
+	for n, holders := range result.classes {
+		writeClass(&names, catalog, n, holders)
 	}
-	for i, r := range c.roles {
+	for i, r := range catalog.roles {
 		writeAlias(&names, r.ID, roleClass[i])
 	}
 
-	b.relations = relations.String()
-	b.names = names.String()
-	return b, nil
+	result.relations = relations.String()
+	result.names = names.String()
+	return result, nil
 }
 
 // holdersOf returns, for each permission, the set of roles that grant it. The set is nil if no role

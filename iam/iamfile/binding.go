@@ -124,13 +124,13 @@ func (p *planner) isOwnerRole(r GrantedRole) bool {
 	return ok && known.Owner
 }
 
-// changeBindings returns the steps that make n's access bindings match its declaration. The steps grant the
+// changeBindings returns the steps that make node's access bindings match its declaration. The steps grant the
 // declared bindings. For roles that are marked as authoritative, they also revoke undeclared bindings.
 //
 // If a binding is declared without an expiry, an existing binding keeps its expiry. If the declared expiry
 // has passed, the binding is not granted, and an existing binding that would last longer is revoked.
-func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
-	declaration := n.Declared
+func (p *planner) changeBindings(ctx context.Context, node *Node) []*Step {
+	declaration := node.Declared
 	if len(declaration.Bindings)+len(declaration.Authoritative) == 0 && !declaration.AllAuthoritative {
 		return nil
 	}
@@ -139,7 +139,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	// Both maps hold each binding's ExpiresAt, indexed by binding key.
 	existing := map[string]int64{}
 	declared := map[string]int64{}
-	current := p.bindingsOn(ctx, n)
+	current := p.bindingsOn(ctx, node)
 	for _, g := range current {
 		existing[g.key()] = g.ExpiresAt
 	}
@@ -147,8 +147,8 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	// Grant the declared bindings that do not exist yet or whose expiry differs.
 	var grant, revoke []Grant
 	for _, b := range declaration.Bindings {
-		role, ok := p.resolveRole(ctx, n, b.Role)
-		who, known := p.resolveSubject(ctx, n, b.Subject)
+		role, ok := p.resolveRole(ctx, node, b.Role)
+		who, known := p.resolveSubject(ctx, node, b.Subject)
 		if !ok || !known {
 			continue
 		}
@@ -178,12 +178,12 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 	// Revoke the undeclared bindings of authoritative roles, unless that would be unsafe.
 	authoritative := map[string]bool{}
 	for _, m := range declaration.Authoritative {
-		if role, ok := p.resolveRole(ctx, n, m); ok {
+		if role, ok := p.resolveRole(ctx, node, m); ok {
 			authoritative[role.RoleID()] = true
 		}
 	}
 
-	p.recordOwners(ctx, n, grant)
+	p.recordOwners(ctx, node, grant)
 	for _, g := range current {
 		expiresAt, isDeclared := declared[g.key()]
 		isUnwanted := !isDeclared && (declaration.AllAuthoritative || authoritative[g.Role.RoleID()])
@@ -191,10 +191,10 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 		if !isUnwanted && !outlastsDeclaration {
 			continue
 		}
-		g.Subject = p.loadSubject(ctx, n, g.Subject)
-		if p.allowRevocation(ctx, n, g) {
+		g.Subject = p.loadSubject(ctx, node, g.Subject)
+		if p.allowRevocation(ctx, node, g) {
 			revoke = append(revoke, g)
 		}
 	}
-	return splitIntoSteps(n, Bind, grant, revoke, func(s *Step) (*[]Grant, *[]Grant) { return &s.Grant, &s.Revoke })
+	return splitIntoSteps(node, Bind, grant, revoke, func(s *Step) (*[]Grant, *[]Grant) { return &s.Grant, &s.Revoke })
 }

@@ -99,49 +99,49 @@ func (e *exporter) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.No
 	return orNil(out)
 }
 
-// declaration returns the YAML mapping that declares n and everything below it.
-func (e *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
+// declaration returns the YAML mapping that declares node and everything below it.
+func (e *exporter) declaration(ctx context.Context, node *Node) *yaml.Node {
 	out := mapping()
-	for _, f := range n.Kind.Fields {
-		addEntry(out, f.Name, fieldNode(n.Current[f.Name]))
+	for _, f := range node.Kind.Fields {
+		addEntry(out, f.Name, fieldNode(node.Current[f.Name]))
 	}
 
-	if n.Kind == Account {
+	if node.Kind == Account {
 		var texts []string
-		for _, c := range e.credentials(ctx, n) {
-			texts = append(texts, c.textIn(n))
+		for _, c := range e.credentials(ctx, node) {
+			texts = append(texts, c.textIn(node))
 		}
 		addEntry(out, "federated_credentials", list(slices.Sorted(slices.Values(texts))))
 	}
 
-	if n.Kind == Federation {
-		e.addGroupMapping(ctx, out, n)
+	if node.Kind == Federation {
+		e.addGroupMapping(ctx, out, node)
 	}
 
-	if n.Kind == Group {
+	if node.Kind == Group {
 		var names []string
-		for _, who := range e.unmappedMembers(ctx, n) {
+		for _, who := range e.unmappedMembers(ctx, node) {
 			if e.canName(who) {
-				names = append(names, who.textIn(n))
+				names = append(names, who.textIn(node))
 			} else {
-				e.skip("the member %s:%s of %s", who.Type, who.Raw, n)
+				e.skip("the member %s:%s of %s", who.Type, who.Raw, node)
 			}
 		}
 		addEntry(out, "members", list(slices.Sorted(slices.Values(names))))
 	}
 
-	if n.Kind.HasBindings {
-		granted := e.bindingsSection(ctx, n)
+	if node.Kind.HasBindings {
+		granted := e.bindingsSection(ctx, node)
 		addEntry(out, "bindings", granted)
-		if n.Kind == Cloud && granted != nil {
+		if node.Kind == Cloud && granted != nil {
 			// Mark the owner role as authoritative. Otherwise the account that creates the cloud from this
 			// file would remain an additional owner.
 			addEntry(out, "authoritative_roles", list([]string{iam.CloudOwner}))
 		}
 	}
 
-	for _, k := range n.Kind.Children {
-		addEntry(out, k.Section, e.section(ctx, k, e.children(ctx, n, k)))
+	for _, k := range node.Kind.Children {
+		addEntry(out, k.Section, e.section(ctx, k, e.children(ctx, node, k)))
 	}
 	return out
 }

@@ -95,14 +95,14 @@ func (t *tree) unmappedMembers(ctx context.Context, group *Node) []Subject {
 	})
 }
 
-// changeGroupMapping returns the step that changes the group mapping of the federation n, if any.
-func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
-	d := n.Declared
+// changeGroupMapping returns the step that changes the group mapping of a federation, if any.
+func (p *planner) changeGroupMapping(ctx context.Context, node *Node) []*Step {
+	d := node.Declared
 	if d.GroupMapping == nil && d.MappingDisabled == nil {
 		return nil
 	}
 
-	current := p.groupMapping(ctx, n)
+	current := p.groupMapping(ctx, node)
 	change := &MappingChange{Create: current == nil}
 	if current == nil {
 		current = &GroupMapping{}
@@ -116,7 +116,7 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 	// Add the declared items that the server lacks.
 	var want []MappedGroup
 	for _, item := range d.GroupMapping {
-		who, ok := p.resolveSubject(ctx, n, Reference{"group:" + item.Group.Text, item.Group.Position})
+		who, ok := p.resolveSubject(ctx, node, Reference{"group:" + item.Group.Text, item.Group.Position})
 		if !ok {
 			continue
 		}
@@ -145,7 +145,7 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 	if len(change.affected) == 0 && !change.Enable && !change.Disable {
 		return nil
 	}
-	return []*Step{{Action: MapGroups, Node: n, Mapping: change}}
+	return []*Step{{Action: MapGroups, Node: node, Mapping: change}}
 }
 
 // lines describes the change to the user, one line for each part.

@@ -182,52 +182,52 @@ func (p *parser) checkName(k *Kind, name string, line int) bool {
 }
 
 // field parses one key of a declaration, which may be a field or a nested section.
-func (p *parser) field(d *Declaration, key, value *yaml.Node) {
+func (p *parser) field(declaration *Declaration, key, value *yaml.Node) {
 	// Reject a null value instead of treating it as empty, because it often comes from an unset template
 	// variable.
-	if value.Tag == "!!null" && slices.Contains(d.Kind.fieldNames(), key.Value) {
+	if value.Tag == "!!null" && slices.Contains(declaration.Kind.fieldNames(), key.Value) {
 		p.errorAt(key.Line, `%s has no value; give one, write "", [] or {} to empty it, or delete the line to leave it as it is`, key.Value)
 		return
 	}
 
-	if f, ok := d.Kind.field(key.Value); ok {
-		p.value(d, f, value)
+	if f, ok := declaration.Kind.field(key.Value); ok {
+		p.value(declaration, f, value)
 		return
 	}
-	for _, child := range d.Kind.Children {
+	for _, child := range declaration.Kind.Children {
 		if child.Section == key.Value {
-			d.Children[child] = p.section(child, 1, value)
+			declaration.Children[child] = p.section(child, 1, value)
 			return
 		}
 	}
 
 	switch {
-	case key.Value == "members" && d.Kind == Group:
-		d.Members = p.list(value)
-	case key.Value == "group_mapping" && d.Kind == Federation:
-		d.GroupMapping = p.groupMapping(value)
-	case key.Value == "group_mapping_disabled" && d.Kind == Federation:
+	case key.Value == "members" && declaration.Kind == Group:
+		declaration.Members = p.list(value)
+	case key.Value == "group_mapping" && declaration.Kind == Federation:
+		declaration.GroupMapping = p.groupMapping(value)
+	case key.Value == "group_mapping_disabled" && declaration.Kind == Federation:
 		disabled := p.boolean(key.Value, value)
-		d.MappingDisabled = &disabled
-	case key.Value == "federated_credentials" && d.Kind == Account:
-		d.Credentials = p.list(value)
-	case key.Value == "bindings" && d.Kind.HasBindings:
+		declaration.MappingDisabled = &disabled
+	case key.Value == "federated_credentials" && declaration.Kind == Account:
+		declaration.Credentials = p.list(value)
+	case key.Value == "bindings" && declaration.Kind.HasBindings:
 		p.keys(value, func(role, subjects *yaml.Node) {
 			for _, m := range p.list(subjects) {
 				subject, expiresAt, err := CutExpiry(m.Text)
 				if err != nil {
 					p.errorAt(m.Line, "%v", err)
 				}
-				d.Bindings = append(d.Bindings, Binding{Reference{role.Value, Position{p.file, role.Line}}, Reference{subject, m.Position}, expiresAt})
+				declaration.Bindings = append(declaration.Bindings, Binding{Reference{role.Value, Position{p.file, role.Line}}, Reference{subject, m.Position}, expiresAt})
 			}
 		})
-	case key.Value == "authoritative_roles" && d.Kind.HasBindings:
-		d.AllAuthoritative = value.Kind == yaml.ScalarNode && value.Value == "all"
-		if !d.AllAuthoritative {
-			d.Authoritative = p.list(value)
+	case key.Value == "authoritative_roles" && declaration.Kind.HasBindings:
+		declaration.AllAuthoritative = value.Kind == yaml.ScalarNode && value.Value == "all"
+		if !declaration.AllAuthoritative {
+			declaration.Authoritative = p.list(value)
 		}
 	default:
-		p.errorAt(key.Line, "unknown field %q; use %s", key.Value, strings.Join(d.Kind.fieldNames(), ", "))
+		p.errorAt(key.Line, "unknown field %q; use %s", key.Value, strings.Join(declaration.Kind.fieldNames(), ", "))
 	}
 }
 

@@ -98,49 +98,49 @@ func nearestExisting(n *Node) *Node {
 
 // requirements returns the permissions and roles that the caller needs for the step.
 func (s *Step) requirements(c *catalog.Catalog) []requirement {
-	n := s.Node
-	checkedNode := n
-	if n.Kind.OnParent {
-		checkedNode = n.Parent
+	node := s.Node
+	checkedNode := node
+	if node.Kind.OnParent {
+		checkedNode = node.Parent
 	}
 
 	switch s.Action {
 	case Create:
-		all := []requirement{{n.Kind.Create, n.Parent}}
-		if n.Kind == Federation && n.Text("issuer") != "" {
-			all = append(all, requirement{n.Kind.Update, n})
+		all := []requirement{{node.Kind.Create, node.Parent}}
+		if node.Kind == Federation && node.Text("issuer") != "" {
+			all = append(all, requirement{node.Kind.Update, node})
 		}
-		if len(n.Map("quotas")) > 0 {
-			all = append(all, requirement{Operator, n.Parent})
+		if len(node.Map("quotas")) > 0 {
+			all = append(all, requirement{Operator, node.Parent})
 		}
 		return append(all, s.roleRequirements()...)
 	case Update:
 		all := s.roleRequirements()
 		if slices.Contains(s.Fields, "quotas") {
-			all = append(all, requirement{Operator, n})
+			all = append(all, requirement{Operator, node})
 		}
 		if !slices.Equal(s.Fields, []string{"quotas"}) {
-			all = append(all, requirement{n.Kind.Update, checkedNode})
+			all = append(all, requirement{node.Kind.Update, checkedNode})
 		}
 		return all
 	case Delete:
-		return []requirement{{n.Kind.Delete, checkedNode}}
+		return []requirement{{node.Kind.Delete, checkedNode}}
 	case Link:
-		return []requirement{{"iam.federatedCredentials.create", n}, {"iam.workloadIdentityFederations.use", s.Credential.Federation}}
+		return []requirement{{"iam.federatedCredentials.create", node}, {"iam.workloadIdentityFederations.use", s.Credential.Federation}}
 	case Unlink:
-		return []requirement{{"iam.federatedCredentials.delete", n}}
+		return []requirement{{"iam.federatedCredentials.delete", node}}
 	case MapGroups:
-		return s.Mapping.requirements(n)
+		return s.Mapping.requirements(node)
 	case Members:
-		return []requirement{{"organization-manager.groups.updateMembers", n}}
+		return []requirement{{"organization-manager.groups.updateMembers", node}}
 	}
 
 	// The remaining action is Bind.
-	kind, _ := c.Kind(n.Kind.Resource)
-	all := []requirement{{kind.Permissions + ".updateAccessBindings", n}}
+	kind, _ := c.Kind(node.Kind.Resource)
+	all := []requirement{{kind.Permissions + ".updateAccessBindings", node}}
 	for _, g := range slices.Concat(s.Grant, s.Revoke) {
 		if r, ok := c.Role(g.Role.ID); ok && r.Owner {
-			all = append(all, requirement{r.ID, n})
+			all = append(all, requirement{r.ID, node})
 		}
 	}
 	return all

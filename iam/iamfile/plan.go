@@ -267,22 +267,22 @@ func (p *planner) checkRole(n *Node) {
 	}
 }
 
-// changeMembers returns the steps that add and remove members of the group n.
-func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
-	if n.Declared.Members == nil {
+// changeMembers returns the steps that add and remove members of a group.
+func (p *planner) changeMembers(ctx context.Context, node *Node) []*Step {
+	if node.Declared.Members == nil {
 		return nil
 	}
 
 	isMember := map[string]bool{}
 	want := map[string]bool{}
-	current := p.unmappedMembers(ctx, n)
+	current := p.unmappedMembers(ctx, node)
 	for _, who := range current {
 		isMember[who.key()] = true
 	}
 
 	var add, remove []Subject
-	for _, m := range n.Declared.Members {
-		who, ok := p.resolveSubject(ctx, n, m)
+	for _, m := range node.Declared.Members {
+		who, ok := p.resolveSubject(ctx, node, m)
 		if !ok {
 			continue
 		}
@@ -299,18 +299,18 @@ func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
 		if want[who.key()] {
 			continue
 		}
-		who = p.loadSubject(ctx, n, who)
+		who = p.loadSubject(ctx, node, who)
 		switch {
 		case !p.Prune:
 			p.Unlisted++
 		case p.isCaller(who):
-			p.keep("%s in %s: it runs this command", who.textIn(n), n)
+			p.keep("%s in %s: it runs this command", who.textIn(node), node)
 		default:
 			remove = append(remove, who)
 		}
 	}
 
-	return splitIntoSteps(n, Members, add, remove, func(s *Step) (*[]Subject, *[]Subject) { return &s.AddMembers, &s.RemoveMembers })
+	return splitIntoSteps(node, Members, add, remove, func(s *Step) (*[]Subject, *[]Subject) { return &s.AddMembers, &s.RemoveMembers })
 }
 
 // keep adds a message to Plan.Kept that explains why a removal is skipped.

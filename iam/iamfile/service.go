@@ -49,10 +49,10 @@ func (p *planner) changeServices(ctx context.Context, files []*Declaration) (rem
 	return removals
 }
 
-// changeService plans the changes to the service n, and returns the deletion steps that must run last. See
+// changeService plans the changes to a service, and returns the deletion steps that must run last. See
 // changeServices.
-func (p *planner) changeService(ctx context.Context, n *Node) (removals []*Step) {
-	entries := slices.Concat(sortedByName(n.children[ServiceKind]), sortedByName(n.children[ServiceRole]))
+func (p *planner) changeService(ctx context.Context, node *Node) (removals []*Step) {
+	entries := slices.Concat(sortedByName(node.children[ServiceKind]), sortedByName(node.children[ServiceRole]))
 	if len(entries) == 0 {
 		// The service does not exist, and the file declares nothing in it.
 		return nil
@@ -61,14 +61,14 @@ func (p *planner) changeService(ctx context.Context, n *Node) (removals []*Step)
 	// The server replaces a service as a whole. Plan a step for each kind and role as usual, and then merge
 	// those steps into one.
 	first := len(p.Steps)
-	p.change(ctx, n)
+	p.change(ctx, node)
 	var kept []*Node
 	var deletions []*Step
 	for _, entry := range entries {
 		switch {
 		case entry.Declared != nil:
 			p.change(ctx, entry)
-		case n.Declared.Children[entry.Kind] == nil:
+		case node.Declared.Children[entry.Kind] == nil:
 			// The file does not have this section.
 		case p.Prune:
 			deletions = append(deletions, &Step{Action: Delete, Node: entry})
@@ -82,19 +82,19 @@ func (p *planner) changeService(ctx context.Context, n *Node) (removals []*Step)
 	changes := slices.Clone(p.Steps[first:])
 	p.Steps = p.Steps[:first]
 	if len(kept) == 0 {
-		deletions = append(deletions, &Step{Action: Delete, Node: n})
+		deletions = append(deletions, &Step{Action: Delete, Node: node})
 	}
 
 	if len(changes) > 0 {
-		step, next, err := p.serviceStep(n, entries, changes)
+		step, next, err := p.serviceStep(node, entries, changes)
 		if err != nil && len(deletions) > 0 {
 			// The new entries conflict with entries that are to be deleted. Delete the old entries in this
 			// step instead of at the end of the plan.
-			step, next, err = p.serviceStep(n, kept, slices.Concat(changes, deletions))
+			step, next, err = p.serviceStep(node, kept, slices.Concat(changes, deletions))
 			deletions = nil
 		}
 		if err != nil {
-			p.serviceError(n, entries, err)
+			p.serviceError(node, entries, err)
 			return nil
 		}
 		p.Steps = append(p.Steps, step)
@@ -104,9 +104,9 @@ func (p *planner) changeService(ctx context.Context, n *Node) (removals []*Step)
 	if len(deletions) == 0 {
 		return nil
 	}
-	step, _, err := p.serviceStep(n, kept, deletions)
+	step, _, err := p.serviceStep(node, kept, deletions)
 	if err != nil {
-		p.serviceError(n, entries, err)
+		p.serviceError(node, entries, err)
 		return nil
 	}
 	return []*Step{step}

@@ -17,7 +17,7 @@ import (
 
 // addPackages adds the deb and rpm packages of a program. They contain the files that
 // deploy/linux/nfpm.yaml lists, plus the program, the license, the notices and the shell completions.
-func (r *release) addPackages(p program, notices []byte, completions map[string][]byte) error {
+func (r *release) addPackages(prog program, notices []byte, completions map[string][]byte) error {
 	dir, err := os.MkdirTemp("", "pemba-release-")
 	if err != nil {
 		return err
@@ -34,14 +34,14 @@ func (r *release) addPackages(p program, notices []byte, completions map[string]
 		if err != nil {
 			return err
 		}
-		info.Arch = p.arch
+		info.Arch = prog.arch
 		info.MTime = r.time
 		info.Version, info.Prerelease, _ = strings.Cut(r.version, "-")
 		info.Homepage = r.sourceURL()
 		info.License = r.license.id
 
 		entries := []entry{
-			{name: "/usr/bin/pemba", mode: 0o755, data: p.data},
+			{name: "/usr/bin/pemba", mode: 0o755, data: prog.data},
 			{name: "/usr/share/doc/pemba/" + noticesName, mode: 0o644, data: notices},
 			{name: "/usr/share/bash-completion/completions/pemba", mode: 0o644, data: completions["bash"]},
 			{name: "/usr/share/fish/vendor_completions.d/pemba.fish", mode: 0o644, data: completions["fish"]},
@@ -61,11 +61,11 @@ func (r *release) addPackages(p program, notices []byte, completions map[string]
 		}
 		var out bytes.Buffer
 		if err := packager.Package(info, &out); err != nil {
-			return fmt.Errorf("pack %s for %s: %w", format, p.arch, err)
+			return fmt.Errorf("pack %s for %s: %w", format, prog.arch, err)
 		}
 		// Avoid the conventional file names. They have a "~" before a prerelease suffix, and download sites
 		// replace that character.
-		r.files[fmt.Sprintf("pemba_%s_linux_%s.%s", r.version, p.arch, format)] = out.Bytes()
+		r.files[fmt.Sprintf("pemba_%s_linux_%s.%s", r.version, prog.arch, format)] = out.Bytes()
 	}
 	return nil
 }

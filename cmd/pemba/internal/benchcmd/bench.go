@@ -65,7 +65,7 @@ type benchOptions struct {
 
 // NewBenchCommand returns the command "pemba bench".
 func NewBenchCommand(env *cli.Env) *cobra.Command {
-	o := &benchOptions{cacheSize: 64 << 20}
+	options := &benchOptions{cacheSize: 64 << 20}
 	cmd := env.AddTenantFlags(&cobra.Command{
 		Use:   "bench",
 		Short: "Measure the throughput and latency of a server",
@@ -160,22 +160,22 @@ loads the data, and stops it at the end. With --nodes 3 it starts a cluster, and
   pemba bench --spawn --nodes 3 --kill-leader --consistency latest --rate 2000`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.rejectIgnored(cmd); err != nil {
+			if err := options.rejectIgnored(cmd); err != nil {
 				return err
 			}
 
-			o.setDefaults(cmd.Flags().Changed)
-			o.connectionFlags = cli.GivenFlags(cmd, func(name string) bool { return slices.Contains(cli.ConnectionFlags, name) })
-			if !o.usesExistingData() && !cmd.Flags().Changed("tenant") {
+			options.setDefaults(cmd.Flags().Changed)
+			options.connectionFlags = cli.GivenFlags(cmd, func(name string) bool { return slices.Contains(cli.ConnectionFlags, name) })
+			if !options.usesExistingData() && !cmd.Flags().Changed("tenant") {
 				// Ignore $PEMBA_TENANT. It names an application's tenant, which must not receive generated
 				// data even if it is still empty.
 				env.Tenant = ""
 			}
-			return runBench(cmd.Context(), env, o)
+			return runBench(cmd.Context(), env, options)
 		},
 	})
 
-	o.addFlags(cmd)
+	options.addFlags(cmd)
 	tenant := cmd.Flags().Lookup("tenant")
 	tenant.Usage = strings.Replace(tenant.Usage, "the default tenant", benchTenant+" for generated data, otherwise the default tenant", 1)
 	return cmd

@@ -58,13 +58,13 @@ type benchRun struct {
 }
 
 // runBench prepares the data and the servers, runs the measurements, and prints the report.
-func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
-	if err := o.validate(); err != nil {
+func runBench(ctx context.Context, env *cli.Env, options *benchOptions) (err error) {
+	if err := options.validate(); err != nil {
 		return err
 	}
 
-	run := &benchRun{env: env, options: o, server: "given by address"}
-	run.mix, err = bench.ParseMix(o.mix)
+	run := &benchRun{env: env, options: options, server: "given by address"}
+	run.mix, err = bench.ParseMix(options.mix)
 	if err != nil {
 		return fmt.Errorf("--mix: %w", err)
 	}
@@ -73,8 +73,8 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	}
 
 	var baseline *bench.Report
-	if o.baseline != "" {
-		baseline, err = readBaseline(o)
+	if options.baseline != "" {
+		baseline, err = readBaseline(options)
 		if err != nil {
 			return err
 		}
@@ -82,8 +82,8 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 
 	// Collect garbage rarely, so that the load generator's own collector does not distort the results.
 	gc.Tune(gc.MemoryLimit())
-	if !o.usesExistingData() {
-		run.population, err = bench.NewPopulation(o.plan)
+	if !options.usesExistingData() {
+		run.population, err = bench.NewPopulation(options.plan)
 		if err != nil {
 			return fmt.Errorf("plan the population: %w", err)
 		}
@@ -94,12 +94,12 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	signal.Ignore(syscall.SIGPIPE)
 	defer run.close()
 
-	if o.spawn {
-		if err := run.spawned.start(ctx, o.nodes, "--cache-size", o.cacheSize.String()); err != nil {
+	if options.spawn {
+		if err := run.spawned.start(ctx, options.nodes, "--cache-size", options.cacheSize.String()); err != nil {
 			return err
 		}
 		env.Addrs = run.spawned.addrs()
-		run.server = "started by the benchmark, cache " + o.cacheSize.String()
+		run.server = "started by the benchmark, cache " + options.cacheSize.String()
 	}
 
 	if err := run.dial(); err != nil {

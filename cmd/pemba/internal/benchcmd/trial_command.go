@@ -43,7 +43,7 @@ type trialOptions struct {
 
 // NewTrialCommand returns the command "pemba trial".
 func NewTrialCommand(env *cli.Env) *cobra.Command {
-	o := &trialOptions{}
+	options := &trialOptions{}
 	cmd := env.AddTenantFlags(&cobra.Command{
 		Use:   "trial",
 		Short: "Compare pemba's answers and latency with your OpenFGA or SpiceDB",
@@ -74,20 +74,20 @@ the other server answered.`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if !cmd.Flags().Changed("duration") {
-				o.duration = drawnTrialDuration
-				if o.queries != "" {
-					o.duration = math.MaxInt64
+				options.duration = drawnTrialDuration
+				if options.queries != "" {
+					options.duration = math.MaxInt64
 				}
 			}
 
-			if err := o.validate(cmd); err != nil {
+			if err := options.validate(cmd); err != nil {
 				return err
 			}
-			return runTrial(cmd.Context(), env, o)
+			return runTrial(cmd.Context(), env, options)
 		},
 	})
 
-	o.addFlags(cmd)
+	options.addFlags(cmd)
 	return cmd
 }
 

@@ -24,7 +24,7 @@ import (
 
 // NewImportCommand returns "pemba import".
 func NewImportCommand(env *cli.Env) *cobra.Command {
-	o := &importOptions{}
+	options := &importOptions{}
 	cmd := &cobra.Command{
 		Use:   "import FILE",
 		Short: "Write the tuples, schema or validation file in FILE; print the consistency token",
@@ -69,18 +69,18 @@ To copy data from a running SpiceDB or OpenFGA, use "pemba migrate".`,
 		Args: cli.ExactArgs(1),
 	}
 
-	cmd.Flags().StringVar(&o.id, "id", "", "import ID, for --resume (default: derived from the input)")
-	cmd.Flags().BoolVar(&o.resume, "resume", false, "resume after the last durable batch of the import with this ID")
-	cmd.Flags().IntVar(&o.batch, "batch-size", defaultBatch, "tuples per atomic write, 1 to 10,000")
-	addOlderModelsFlag(cmd, &o.allowOlderModels)
-	addEpochExpiryFlag(cmd, &o.allowEpochExpiry)
-	o.gate.AddFlags(cmd, cli.RiskTuples)
+	cmd.Flags().StringVar(&options.id, "id", "", "import ID, for --resume (default: derived from the input)")
+	cmd.Flags().BoolVar(&options.resume, "resume", false, "resume after the last durable batch of the import with this ID")
+	cmd.Flags().IntVar(&options.batch, "batch-size", defaultBatch, "tuples per atomic write, 1 to 10,000")
+	addOlderModelsFlag(cmd, &options.allowOlderModels)
+	addEpochExpiryFlag(cmd, &options.allowEpochExpiry)
+	options.gate.AddFlags(cmd, cli.RiskTuples)
 	env.AddFileFlags(cmd)
 	env.AddReasonFlag(cmd)
-	cmd.Flags().StringVar(&o.storeID, "store-id", "", "`ID` of the store that a store file creates")
+	cmd.Flags().StringVar(&options.storeID, "store-id", "", "`ID` of the store that a store file creates")
 
 	return env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
-		return importFile(ctx, env, s, cmd, o, args[0])
+		return importFile(ctx, env, s, cmd, options, args[0])
 	})
 }
 
@@ -120,7 +120,7 @@ type importInput struct {
 }
 
 // importFile imports a file of any kind.
-func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, o *importOptions, name string) error {
+func importFile(ctx context.Context, env *cli.Env, servers *cli.Servers, cmd *cobra.Command, options *importOptions, name string) error {
 	data, release, err := env.OpenRereadable(ctx, name)
 	if err != nil {
 		return err
@@ -132,7 +132,7 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 	}
 
 	if file.Kind == validationfile.OpenFGAStoreFile && env.Tenant == "" {
-		return importOpenFGAStore(ctx, env, s, cmd, o, file)
+		return importOpenFGAStore(ctx, env, servers, cmd, options, file)
 	}
 	if err := cli.RejectFlags(cmd, "with --tenant, or with a file that is not a store file", "store-id"); err != nil {
 		return err
@@ -141,7 +141,7 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 	var in *importInput
 	switch {
 	case file.Kind == validationfile.SchemaFile || file.Kind == validationfile.ModelFile:
-		return importSchema(ctx, env, s, cmd, &o.gate, file)
+		return importSchema(ctx, env, servers, cmd, &options.gate, file)
 	case file.Kind == validationfile.TupleFile:
 		in, err = readTupleFile(ctx, name, data)
 	default:
@@ -151,14 +151,14 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 		return err
 	}
 
-	s = s.Retrying()
-	if err := checkBatch(o.batch); err != nil {
+	servers = servers.Retrying()
+	if err := checkBatch(options.batch); err != nil {
 		return err
 	}
 
 	if file.HasSchema() {
 		in.constraints = cli.ConstraintsOf(file)
-		in.comparedAt, err = o.gate.Review(ctx, env, s, cli.SchemaWrite{File: file, WithTuples: true})
+		in.comparedAt, err = options.gate.Review(ctx, env, servers, cli.SchemaWrite{File: file, WithTuples: true})
 	} else {
 		err = cli.RejectFlags(cmd, "with a file that has no schema", "allow", "dry-run")
 	}
@@ -166,7 +166,7 @@ func importFile(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Co
 		return err
 	}
 
-	return importTuples(ctx, env, s, cmd, o, in)
+	return importTuples(ctx, env, servers, cmd, options, in)
 }
 
 func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, gate *cli.SchemaGate, file *validationfile.File) error {
@@ -218,38 +218,38 @@ func readTupleFile(ctx context.Context, name string, data *io.SectionReader) (*i
 }
 
 // importTuples imports the schema and the tuples of in, and prints the result.
-func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, o *importOptions, in *importInput) error {
+func importTuples(ctx context.Context, env *cli.Env, servers *cli.Servers, cmd *cobra.Command, options *importOptions, input *importInput) error {
 	// Create the progress line only after planning, so that the planning time does not lower the displayed
 	// rate.
 	var progress *cli.Progress
-	plan, err := bulk.NewPlan(ctx, s.Client, parseUpdates(in.tuples, bulk.OpTouch), bulk.Config{
-		BatchSize:            o.batch,
-		Schema:               in.schema,
-		Constraints:          in.constraints,
-		SchemaUnchangedSince: in.comparedAt,
+	plan, err := bulk.NewPlan(ctx, servers.Client, parseUpdates(input.tuples, bulk.OpTouch), bulk.Config{
+		BatchSize:            options.batch,
+		Schema:               input.schema,
+		Constraints:          input.constraints,
+		SchemaUnchangedSince: input.comparedAt,
 		AllowUnsafe:          true,
-		AllowOlderModels:     o.allowOlderModels || in.isExport,
-		AllowEpochExpiry:     o.allowEpochExpiry,
+		AllowOlderModels:     options.allowOlderModels || input.isExport,
+		AllowEpochExpiry:     options.allowEpochExpiry,
 		Progress: func(p bulk.Progress) {
 			progress.Begin(int64(p.Resumed))
 			progress.Show(int64(p.Written))
 		},
 	})
 	if err != nil {
-		return wrapBatchError(s, err)
+		return wrapBatchError(servers, err)
 	}
 
 	if !plan.IsFirst() {
 		cli.WarnOfHazards(env.IO, plan.Hazards()...)
 	}
-	if o.gate.DryRun {
+	if options.gate.DryRun {
 		return nil
 	}
 
 	// The default ID is the first 8 bytes of the digest, followed by the name of the file.
-	id := cmp.Or(o.id, fmt.Sprintf("%.8x-%s", in.digest, nameForID(in.name)))
+	id := cmp.Or(options.id, fmt.Sprintf("%.8x-%s", input.digest, nameForID(input.name)))
 	progress = env.NewProgress("tuples")
-	result, err := plan.Import(ctx, bulk.ImportConfig{ID: id, Resume: o.resume})
+	result, err := plan.Import(ctx, bulk.ImportConfig{ID: id, Resume: options.resume})
 	progress.Done(int64(result.Written))
 	for _, w := range result.SchemaWarnings {
 		cli.PrintSchemaWarning(env.IO, w)
@@ -259,12 +259,12 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	case err == nil:
 		return printResult(env.IO, result)
 	case errors.As(err, new(*bulk.SchemaError)):
-		return s.WrapSchemaError(err)
+		return servers.WrapSchemaError(err)
 	case result.Written == 0 && !cli.IsUnknownOutcome(err):
-		return wrapBatchError(s, err)
+		return wrapBatchError(servers, err)
 	}
 
-	if in.schema != "" && !o.gate.Allow.Covers(cli.Risk{Kind: cli.RiskTuples}) {
+	if input.schema != "" && !options.gate.Allow.Covers(cli.Risk{Kind: cli.RiskTuples}) {
 		// A resumed import will find tuples in the tenant, so the suggested command needs "--allow tuples".
 		if err := cmd.Flags().Set("allow", string(cli.RiskTuples)); err != nil {
 			return err
@@ -273,10 +273,10 @@ func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 
 	// After a permanent error, the user will edit the file before resuming. That changes the default ID,
 	// which includes a hash of the file, so the suggested command must give the ID explicitly.
-	needsID := o.id != "" || !client.IsTemporary(err)
+	needsID := options.id != "" || !client.IsTemporary(err)
 	return &cli.HintError{
-		Err:      withCount(wrapBatchError(s, err), result.Written, "written"),
-		Hint:     "resume with: " + resumeCommand(cmd, in.name, id, needsID),
+		Err:      withCount(wrapBatchError(servers, err), result.Written, "written"),
+		Hint:     "resume with: " + resumeCommand(cmd, input.name, id, needsID),
 		OnSignal: true,
 	}
 }

@@ -55,7 +55,7 @@ type offboarding struct {
 	yes, dryRun bool
 }
 
-func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) error {
+func (o *offboarding) run(ctx context.Context, servers *cli.Servers, args []string) error {
 	subject, err := tuple.ParseSubject(args[0])
 	if err != nil {
 		return err
@@ -63,7 +63,7 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 
 	preview := &pb.Offboarding{}
 	request := &pb.PreviewOffboardingRequest{Tenant: o.env.Tenant, Subject: tuplepb.Subject(subject)}
-	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.PreviewOffboarding, request, func(part *pb.PreviewOffboardingResponse) {
+	err = cli.StreamReview(ctx, servers, pb.ReviewServiceClient.PreviewOffboarding, request, func(part *pb.PreviewOffboardingResponse) {
 		proto.Merge(preview, part.GetOffboarding())
 	})
 	if err != nil {
@@ -92,13 +92,13 @@ func (o *offboarding) run(ctx context.Context, s *cli.Servers, args []string) er
 	}
 
 	result := &pb.Offboarding{}
-	err = cli.StreamReview(ctx, s, pb.ReviewServiceClient.Offboard, confirmation, func(part *pb.OffboardResponse) { proto.Merge(result, part.GetOffboarding()) })
+	err = cli.StreamReview(ctx, servers, pb.ReviewServiceClient.Offboard, confirmation, func(part *pb.OffboardResponse) { proto.Merge(result, part.GetOffboarding()) })
 	if err != nil {
 		hint := "rerun the command to see what is left; if tuples were deleted, " + o.undoHint(subject, preview, bulk.Now)
 		if failover.Reason(err) == apierr.MissingScope {
 			return err
 		}
-		return &cli.HintError{Err: s.WrapWriteError(err, "the outcome is unknown"), Hint: hint, OnSignal: true}
+		return &cli.HintError{Err: servers.WrapWriteError(err, "the outcome is unknown"), Hint: hint, OnSignal: true}
 	}
 
 	err = o.finish(result, "deleted")

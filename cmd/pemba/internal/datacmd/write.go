@@ -76,25 +76,25 @@ func (o *writeOptions) config(stdio *cli.IO) (bulk.Config, error) {
 }
 
 // writeTuples applies the operation to the tuples that args name, and prints the result.
-func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, o writeOptions) error {
-	if err := checkBatch(o.batch); err != nil {
+func writeTuples(ctx context.Context, env *cli.Env, servers *cli.Servers, args []string, options writeOptions) error {
+	if err := checkBatch(options.batch); err != nil {
 		return err
 	}
-	config, err := o.config(env.IO)
+	config, err := options.config(env.IO)
 	if err != nil {
 		return err
 	}
 
 	readsStdin := slices.Contains(args, "-")
-	if readsStdin && o.print && !o.isAtomic() {
+	if readsStdin && options.print && !options.isAtomic() {
 		// Do not wait for the end of the input. The program that produces it may wait to see each tuple
 		// printed before it sends more.
 		cli.Warnf(env.Err, "with --print-tuples, tuples are written in the order of the input; put those that revoke access first")
-		plan, err := bulk.NewUnorderedPlan(s.Client, parseUpdates(expandArgs(args, cli.Lines(ctx, env.In)), o.op), config)
+		plan, err := bulk.NewUnorderedPlan(servers.Client, parseUpdates(expandArgs(args, cli.Lines(ctx, env.In)), options.op), config)
 		if err != nil {
 			return err
 		}
-		return writePlan(ctx, env, s, plan, o)
+		return writePlan(ctx, env, servers, plan, options)
 	}
 
 	// Planning reads the input more than once, so standard input has to be stored first.
@@ -108,7 +108,7 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 		stdin = cli.FileLines(ctx, data, "")
 	}
 
-	plan, err := bulk.NewPlan(ctx, s.Client, parseUpdates(expandArgs(args, stdin), o.op), config)
+	plan, err := bulk.NewPlan(ctx, servers.Client, parseUpdates(expandArgs(args, stdin), options.op), config)
 	if errors.Is(err, bulk.ErrAuthorizedNotAtomic) {
 		return fmt.Errorf("--if-allowed is one atomic write of up to %d different tuples and %d KiB; remove duplicates, or change fewer tuples",
 			bulk.MaxBatchSize, bulk.MaxBatchBytes>>10)
@@ -118,11 +118,11 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 			bulk.MaxBatchSize, bulk.MaxBatchBytes>>10)
 	}
 	if err != nil {
-		return wrapBatchError(s, err)
+		return wrapBatchError(servers, err)
 	}
 
 	cli.WarnOfHazards(env.IO, plan.Hazards()...)
-	return writePlan(ctx, env, s, plan, o)
+	return writePlan(ctx, env, servers, plan, options)
 }
 
 // writePlan writes the tuples of a plan and prints the result.

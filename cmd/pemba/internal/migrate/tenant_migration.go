@@ -147,15 +147,15 @@ func (m *tenantMigration) update(ctx context.Context, state *snapshot) error {
 // copy creates the tenant from a snapshot. If the tenant already exists, it must be empty or left over from
 // an interrupted copy, and it is deleted first.
 func (m *tenantMigration) copy(ctx context.Context, state *snapshot, exists bool) error {
-	g := m.migration
+	migration := m.migration
 	m.renewClaim("")
 	clear(m.copiedModels)
 	r := restore{
-		client:  g.client,
-		counter: &sharedCounter{total: &g.counters.written},
+		client:  migration.client,
+		counter: &sharedCounter{total: &migration.counters.written},
 		request: &internalpb.BeginRestoreRequest{
 			Tenant:         m.tenant,
-			Source:         g.server.id,
+			Source:         migration.server.id,
 			Schema:         state.schema,
 			Store:          state.store,
 			MigrationRunId: string(m.claim),
@@ -168,7 +168,7 @@ func (m *tenantMigration) copy(ctx context.Context, state *snapshot, exists bool
 		if err := r.begin(ctx); err != nil && client.ReasonOf(err) != client.ReasonTenantAlreadyExists {
 			return err
 		}
-		if err := g.client.DeleteTenant(ctx, m.tenant); err != nil {
+		if err := migration.client.DeleteTenant(ctx, m.tenant); err != nil {
 			return err
 		}
 	}
@@ -190,7 +190,7 @@ func (m *tenantMigration) copy(ctx context.Context, state *snapshot, exists bool
 		return err
 	}
 	m.hasClaimed.Store(true)
-	g.config.Reporter.Copied(m.tenant, tuples, state.store != nil)
+	migration.config.Reporter.Copied(m.tenant, tuples, state.store != nil)
 	return nil
 }
 

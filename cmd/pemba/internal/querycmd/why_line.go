@@ -42,7 +42,7 @@ func recordedCheck(ctx context.Context, stdio *cli.IO, text string) (decisionlog
 
 // explainLine implements "pemba why --log-line". It explains a logged decision, using the revision and the
 // time in the log line. If the line has no caveat context, the flags can supply one.
-func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Servers) error {
+func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, servers *cli.Servers) error {
 	line, err := recordedCheck(ctx, env.IO, o.line)
 	if err != nil {
 		return fmt.Errorf("--log-line: %w", err)
@@ -83,7 +83,7 @@ func (o *whyOptions) explainLine(ctx context.Context, env *cli.Env, s *cli.Serve
 		DecisionTime:    timestamppb.New(line.Time),
 		OpenfgaModelId:  line.Model,
 	}
-	reply, err := requestExplanation(ctx, env.IO, s, request)
+	reply, err := requestExplanation(ctx, env.IO, servers, request)
 	switch result := reply.GetResult(); {
 	case failover.Reason(err) == apierr.ConsistencyTokenExpired:
 		return &cli.HintError{

@@ -116,15 +116,15 @@ func (o OpenFGA) Stores(ctx context.Context) (ids []string, err error) {
 	return ids, err
 }
 
-// openFGARequest builds the request for q. It returns the last element of the URL path and the request body.
-func openFGARequest(q Query) (method string, request proto.Message, err error) {
-	context, err := contextMessage(q.Context)
+// openFGARequest builds the request for query. It returns the last element of the URL path and the request body.
+func openFGARequest(query Query) (method string, request proto.Message, err error) {
+	context, err := contextMessage(query.Context)
 	if err != nil {
 		return "", nil, err
 	}
 
 	var contextual *fga.ContextualTupleKeys
-	for _, t := range q.Contextual {
+	for _, t := range query.Contextual {
 		key := &fga.TupleKey{Object: t.Object.String(), Relation: t.Relation, User: t.Subject.String()}
 		if t.Caveat != "" {
 			key.Condition = &fga.RelationshipCondition{Name: t.Caveat}
@@ -135,36 +135,36 @@ func openFGARequest(q Query) (method string, request proto.Message, err error) {
 		contextual = &fga.ContextualTupleKeys{TupleKeys: append(contextual.GetTupleKeys(), key)}
 	}
 
-	consistency := openFGAConsistencies[q.Consistency]
-	switch q.Op {
+	consistency := openFGAConsistencies[query.Consistency]
+	switch query.Op {
 	case bench.ListObjects:
 		method = "list-objects"
-		if q.IsStreamed {
+		if query.IsStreamed {
 			method = "streamed-list-objects"
 		}
 		return method, &fga.ListObjectsRequest{
-			Type:                 q.Object.Type,
-			Relation:             q.Permission,
-			User:                 q.Subject.String(),
-			AuthorizationModelId: q.Model,
+			Type:                 query.Object.Type,
+			Relation:             query.Permission,
+			User:                 query.Subject.String(),
+			AuthorizationModelId: query.Model,
 			Context:              context,
 			ContextualTuples:     contextual,
 			Consistency:          consistency,
 		}, nil
 	case bench.ListSubjects:
 		return "list-users", &fga.ListUsersRequest{
-			Object:               &fga.Object{Type: q.Object.Type, Id: q.Object.ID},
-			Relation:             q.Permission,
-			UserFilters:          []*fga.UserTypeFilter{{Type: q.Subject.Type, Relation: q.Subject.Relation}},
-			AuthorizationModelId: q.Model,
+			Object:               &fga.Object{Type: query.Object.Type, Id: query.Object.ID},
+			Relation:             query.Permission,
+			UserFilters:          []*fga.UserTypeFilter{{Type: query.Subject.Type, Relation: query.Subject.Relation}},
+			AuthorizationModelId: query.Model,
 			Context:              context,
 			ContextualTuples:     contextual.GetTupleKeys(),
 			Consistency:          consistency,
 		}, nil
 	}
 	return "check", &fga.CheckRequest{
-		TupleKey:             &fga.CheckRequestTupleKey{Object: q.Object.String(), Relation: q.Permission, User: q.Subject.String()},
-		AuthorizationModelId: q.Model,
+		TupleKey:             &fga.CheckRequestTupleKey{Object: query.Object.String(), Relation: query.Permission, User: query.Subject.String()},
+		AuthorizationModelId: query.Model,
 		Context:              context,
 		ContextualTuples:     contextual,
 		Consistency:          consistency,
