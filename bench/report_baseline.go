@@ -130,6 +130,7 @@ func compareSeries(key Change, old, now Series, tolerance float64) (all []Change
 	for _, s := range []*Series{&old, &now} {
 		s.Rounds = slices.DeleteFunc(slices.Clone(s.Rounds), func(r Result) bool { return r.isEmpty() })
 	}
+
 	compare := func(figure Figure, before, after float64, value func(*Result) float64) Change {
 		c := key
 		c.Figure = figure
@@ -138,6 +139,7 @@ func compareSeries(key Change, old, now Series, tolerance float64) (all []Change
 		c.setVerdict(old.values(value), now.values(value), tolerance)
 		return c
 	}
+
 	// The throughput of a part is only a random share of the mix's throughput.
 	if key.Part == "" {
 		rate := compare(FigureRate, old.PerSecond, now.PerSecond, func(r *Result) float64 { return r.PerSecond })
@@ -146,6 +148,7 @@ func compareSeries(key Change, old, now Series, tolerance float64) (all []Change
 		}
 		all = append(all, rate)
 	}
+
 	all = append(all,
 		compare(FigureP50, old.P50, now.P50, func(r *Result) float64 { return float64(r.P50) }),
 		compare(FigureP99, old.P99, now.P99, func(r *Result) float64 { return float64(r.P99) }))

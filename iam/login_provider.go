@@ -202,6 +202,7 @@ func (s *Service) Provider(ctx context.Context, call *Call, federationID string)
 		return nil, err
 	}
 	call.Seen = v.Token
+
 	p, err := providerAt(v, federationID)
 	if federationID != "" {
 		// Clear MaxLoginAge so that clients can pass the result back to SetProvider, which rejects this field
@@ -211,6 +212,7 @@ func (s *Service) Provider(ctx context.Context, call *Call, federationID string)
 	if err != nil || p.isSet() {
 		return &p, err
 	}
+
 	what := "federation " + federationID
 	fix := "check the ID of the federation"
 	command := "federation update " + federationID

@@ -175,6 +175,7 @@ func (c *EdgeConfig) loadKey() (func(context.Context) (string, error), error) {
 	if c.KeyFile == "" && c.Key == "" {
 		return nil, nil
 	}
+
 	source := "$PEMBA_FOLLOW_KEY"
 	text := []byte(c.Key)
 	if c.KeyFile != "" {
@@ -188,6 +189,7 @@ func (c *EdgeConfig) loadKey() (func(context.Context) (string, error), error) {
 	if !ok {
 		return nil, fmt.Errorf(`%s: expected only the key that "pemba key create" has printed`, source)
 	}
+
 	var last atomic.Pointer[string]
 	last.Store(&key)
 	return func(context.Context) (string, error) {

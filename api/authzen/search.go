@@ -79,6 +79,7 @@ func limitOf(page *pb.PageRequest) uint32 { return min(cmp.Or(page.GetLimit(), m
 func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, add func(id string)) (*pb.PageResponse, error) {
 	page := &pb.PageResponse{}
 	limit := limitOf(request)
+
 	var nextCursor string
 	var failure error
 	err := list.Each(ctx, func(r authz.Listed) bool {
@@ -94,6 +95,7 @@ func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, ad
 			failure = r.Err
 			return false
 		}
+
 		add(r.ID)
 		page.Count++
 		if page.Count == limit {
@@ -101,6 +103,7 @@ func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, ad
 		}
 		return true
 	})
+
 	if isDenial(err) {
 		return page, nil
 	}

@@ -91,18 +91,21 @@ func (d *tenantDiff) print(out *cli.Buffer, difference migrate.Difference) error
 		style = cli.Good
 		shown = difference.New
 	}
+
 	if d.onlyKind == kind {
 		return printTuple(d.env.IO, out.Writer, *shown)
 	}
 	if d.onlyKind != "" {
 		return nil
 	}
+
 	text := shown.String()
 	line := differenceJSON{Change: kind, TupleJSON: cli.TupleToJSON(*shown)}
 	if kind == changedTuple {
 		text += " to " + difference.New.String()
 		line.New = new(cli.TupleToJSON(*difference.New))
 	}
+
 	if d.env.JSON {
 		return cli.PrintJSON(out, line)
 	}

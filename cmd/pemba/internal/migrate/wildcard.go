@@ -20,6 +20,7 @@ func wildcardDifferences(s *schema.Schema) map[wildcardShape]error {
 	if s.IsOpenFGA() || schema.ValidateStored(s) != nil {
 		return nil
 	}
+
 	var wildcards []wildcardShape
 	hasUsersets := map[string]bool{}
 	for _, d := range s.Definitions {
@@ -32,6 +33,7 @@ func wildcardDifferences(s *schema.Schema) map[wildcardShape]error {
 			}
 		}
 	}
+
 	dependencies := schema.NewDependencies(s)
 	differences := map[wildcardShape]error{}
 	for _, w := range wildcards {

@@ -69,6 +69,7 @@ func printSync(stdio *cli.IO, s syncclient.Sync) error {
 	case len(s.Faults) > 0:
 		state = "faulty"
 	}
+
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, map[string]any{
 			"name": s.Fence.Name, "state": state, "shapes": append([]string{}, s.Shapes...), "source": s.Source,
@@ -76,6 +77,7 @@ func printSync(stdio *cli.IO, s syncclient.Sync) error {
 			"max_age_seconds": s.MaxAge.Seconds(), "released_shapes": append([]string{}, s.ReleasedShapes...),
 		})
 	}
+
 	text := fmt.Sprintf("%s\t%s\t%s\t%s\n", s.Fence.Name, state, age, strings.Join(s.Shapes, " "))
 	if s.MaxAge != 0 && s.Age > s.MaxAge && !s.IsReleased {
 		text += fmt.Sprintf("\tthe sync is older than its max_age of %v, so the queries that depend on it fail\n", s.MaxAge)
