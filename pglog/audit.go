@@ -159,14 +159,22 @@ func (r *pageReader) read(ctx context.Context) error {
 
 	for {
 		rows, err := r.nextRows(ctx, low, high)
-		if err == nil && !r.query.NewestFirst {
-			err = r.reportExpired(ctx, low)
-		}
-		for i := 0; err == nil && i < len(rows) && !r.page.IsFull(); i++ {
-			err = r.addRow(ctx, &rows[i])
-		}
-		if err != nil || r.page.IsFull() {
+		if err != nil {
 			return err
+		}
+		if !r.query.NewestFirst {
+			if err := r.reportExpired(ctx, low); err != nil {
+				return err
+			}
+		}
+
+		for i := 0; i < len(rows) && !r.page.IsFull(); i++ {
+			if err := r.addRow(ctx, &rows[i]); err != nil {
+				return err
+			}
+		}
+		if r.page.IsFull() {
+			return nil
 		}
 
 		if len(rows) == 0 {
