@@ -323,11 +323,11 @@ func (s *Service) explain(
 		return nil, fullPath, nil
 	}
 	b, err := s.grantingBinding(ctx, v, p, name, path[grantedAt])
-	if err == nil && b == nil {
-		err = internalError("explain what is allowed", fmt.Errorf("%s on %s is denied", name, path[grantedAt]))
-	}
 	if err != nil {
 		return nil, nil, err
+	}
+	if b == nil {
+		return nil, nil, internalError("explain what is allowed", fmt.Errorf("%s on %s is denied", name, path[grantedAt]))
 	}
 	return &b.BindingAt, fullPath, nil
 }

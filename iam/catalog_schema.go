@@ -89,10 +89,13 @@ func unzip(record []byte) ([]byte, error) {
 		return nil, err
 	}
 	source, err := io.ReadAll(io.LimitReader(r, maxCatalog+1))
-	if err == nil && len(source) > maxCatalog {
-		err = fmt.Errorf("more than %d bytes", maxCatalog)
+	if err != nil {
+		return nil, err
 	}
-	return source, err
+	if len(source) > maxCatalog {
+		return nil, fmt.Errorf("more than %d bytes", maxCatalog)
+	}
+	return source, nil
 }
 
 // kindAt looks up a resource kind in the catalog at the view v. If the kind is unknown, the error refers to

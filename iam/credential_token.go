@@ -48,10 +48,11 @@ func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (toke
 
 	claims = credential.Claims{SubjectType: string(ServiceAccount), SubjectID: a.AccountID, KeyID: a.KeyID}
 	token, expiresAt, err = s.mint(v, claims, 0)
-	if err == nil {
-		s.uses.record(a.KeyID, v.Time)
+	if err != nil {
+		return "", 0, err
 	}
-	return token, expiresAt, err
+	s.uses.record(a.KeyID, v.Time)
+	return token, expiresAt, nil
 }
 
 // publicKeyAt returns the public half of an authorized key and the ID of its account. The key is nil

@@ -203,9 +203,10 @@ func (s *Service) DeleteFederatedCredential(ctx context.Context, call *Call, id 
 func federationOfCredential(v *authz.ReservedView, id string) (f WorkloadFederation, found bool, err error) {
 	var k FederatedCredential
 	found, err = load(v, federatedCredentialKey(id), &k)
-	if err == nil && found {
-		found, err = load(v, workloadFederationKey(k.FederationID), &f)
+	if err != nil || !found {
+		return f, found, err
 	}
+	found, err = load(v, workloadFederationKey(k.FederationID), &f)
 	return f, found, err
 }
 

@@ -124,9 +124,10 @@ func (p *policy) createOpenFGAStore(ctx context.Context, service *authz.Service,
 // requireOpenFGAStore returns an error unless the given tenant exists and is an OpenFGA store.
 func requireOpenFGAStore(ctx context.Context, service *authz.Service, id string) error {
 	found, err := service.OpenFGAStores().Open(ctx, id)
-	if err == nil {
-		_, err = found.Describe(ctx)
+	if err != nil {
+		return err
 	}
+	_, err = found.Describe(ctx)
 	return err
 }
 

@@ -120,10 +120,10 @@ type Rule struct {
 func (c *Client) UnaryInterceptor(rules Rules) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler) (any, error) {
 		ctx, authorize, err := c.admit(ctx, rules[info.FullMethod])
-		if err == nil {
-			err = authorize(request)
-		}
 		if err != nil {
+			return nil, err
+		}
+		if err := authorize(request); err != nil {
 			return nil, err
 		}
 		return method(ctx, request)
@@ -135,12 +135,14 @@ func (c *Client) UnaryInterceptor(rules Rules) grpc.UnaryServerInterceptor {
 func (c *Client) StreamInterceptor(rules Rules) grpc.StreamServerInterceptor {
 	return func(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, method grpc.StreamHandler) error {
 		ctx, authorize, err := c.admit(stream.Context(), rules[info.FullMethod])
-		if err == nil && info.IsClientStream {
-			err = authorize(nil)
-			authorize = allowAll
-		}
 		if err != nil {
 			return err
+		}
+		if info.IsClientStream {
+			if err := authorize(nil); err != nil {
+				return err
+			}
+			authorize = allowAll
 		}
 		// For a server-streaming method, gRPC's generated code receives the request before it calls the
 		// method. Authorizing the request in RecvMsg is therefore early enough.

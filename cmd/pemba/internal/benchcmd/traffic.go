@@ -30,9 +30,10 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (_ *bench.Queries, 
 	o := b.options
 	if o.queries != "" {
 		lines, err := b.readChecks(ctx)
-		if err == nil {
-			lines, err = b.selectChecks(lines)
+		if err != nil {
+			return nil, "", err
 		}
+		lines, err = b.selectChecks(lines)
 		if err != nil {
 			return nil, "", err
 		}

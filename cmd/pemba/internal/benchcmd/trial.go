@@ -62,9 +62,10 @@ func runTrial(ctx context.Context, env *cli.Env, o *trialOptions) error {
 		return err
 	}
 	queries, err := t.queries(ctx)
-	if err == nil {
-		queries, err = t.probe(ctx, queries)
+	if err != nil {
+		return err
 	}
+	queries, err = t.probe(ctx, queries)
 	if err != nil {
 		return err
 	}

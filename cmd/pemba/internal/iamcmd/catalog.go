@@ -29,9 +29,10 @@ the kinds or the scopes. To add your own service to it, use "pemba iam apply".`,
 			return printScopes(ctx, env.IO, s)
 		case "":
 			source, err := readCatalog(ctx, s)
-			if err == nil {
-				_, err = env.Data().Write(source)
+			if err != nil {
+				return err
 			}
+			_, err = env.Data().Write(source)
 			return err
 		default:
 			return fmt.Errorf("the catalog has no part %q; use kinds or scopes", part)

@@ -88,11 +88,13 @@ func newGroupMappingItemCommand(env *cli.Env, verb, short string, action ompb.Gr
 		Example: "  pemba iam group-mapping " + verb + " acme/staff acme/developers engineering",
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		m, err := groupMappingOf(ctx, s, args[0])
-		if err == nil && m == nil && action == ompb.GroupMappingItemDelta_ADD {
-			err = createGroupMapping(ctx, s, args[0], true)
-		}
 		if err != nil {
 			return err
+		}
+		if m == nil && action == ompb.GroupMappingItemDelta_ADD {
+			if err := createGroupMapping(ctx, s, args[0], true); err != nil {
+				return err
+			}
 		}
 		warnIfDisabled(env.IO, m)
 		var deltas []*ompb.GroupMappingItemDelta

@@ -68,10 +68,10 @@ needed besides the token itself.`,
 	env.CredentialFlags.AddTLSFlags(cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, args []string) error {
 		token, err := tokenArgument(env.IO, args[0])
-		if err == nil {
-			err = env.CheckTransport("IAM token", s.Addrs)
-		}
 		if err != nil {
+			return err
+		}
+		if err := env.CheckTransport("IAM token", s.Addrs); err != nil {
 			return err
 		}
 		reply, err := callMutation(ctx, s, "revoking the token", newTokens, iampb.IamTokenServiceClient.Revoke, &iampb.RevokeIamTokenRequest{IamToken: token})

@@ -100,10 +100,14 @@ func addFederatedUsers(ctx context.Context, stdio *cli.IO, s *cli.Servers, feder
 // includes the given advice.
 func federationOf(ctx context.Context, s *cli.Servers, user, advice string) (string, error) {
 	r, err := newAdmin(s).GetUser(ctx, &iamv1.GetUserRequest{UserId: user})
-	if err == nil && r.GetUser().GetFederationId() == "" {
-		err = fmt.Errorf("%s is a user account, which can belong to several organizations; %s", user, advice)
+	if err != nil {
+		return "", err
 	}
-	return r.GetUser().GetFederationId(), err
+	federation := r.GetUser().GetFederationId()
+	if federation == "" {
+		return "", fmt.Errorf("%s is a user account, which can belong to several organizations; %s", user, advice)
+	}
+	return federation, nil
 }
 
 func newUserRemoveCommand(env *cli.Env) *cobra.Command {

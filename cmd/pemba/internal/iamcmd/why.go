@@ -162,10 +162,13 @@ func printDecision(stdio *cli.IO, r *iamv1.ExplainAccessResponse, denial string)
 		}
 		err = cmp.Or(cli.Println(stdio.Out, decision), table.Print(stdio.Out))
 	}
-	if err == nil && !r.GetAllowed() {
-		err = cli.ExitStatus(cli.ExitNo)
+	if err != nil {
+		return err
 	}
-	return err
+	if !r.GetAllowed() {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return nil
 }
 
 // withName takes the ID of a subject, resource or role, and appends its display name in parentheses if r has

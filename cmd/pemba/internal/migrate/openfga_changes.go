@@ -118,11 +118,14 @@ func (l *changeLog) catchUp(ctx context.Context, visit func([]*fga.TupleChange) 
 	_, called := l.client.now()
 	for {
 		page, err := l.next(ctx)
-		if err == nil {
-			err = visit(page)
-		}
-		if err != nil || len(page) < openFGAPageSize || l.newest.After(called) {
+		if err != nil {
 			return err
+		}
+		if err := visit(page); err != nil {
+			return err
+		}
+		if len(page) < openFGAPageSize || l.newest.After(called) {
+			return nil
 		}
 	}
 }

@@ -24,10 +24,10 @@ func checkLines(ctx context.Context, env *cli.Env, s *cli.Servers, o *checkOptio
 	}
 	b := &batchCheck{env: env, servers: s, consistency: consistency, contextual: contextual, allAllowed: true}
 	for in, err := range cli.Lines(ctx, env.In) {
-		if err == nil {
-			err = b.add(ctx, in, o.context)
-		}
 		if err != nil {
+			return err
+		}
+		if err := b.add(ctx, in, o.context); err != nil {
 			return err
 		}
 	}

@@ -97,9 +97,10 @@ func readParsedSchema(ctx context.Context, s *cli.Servers, request client.ReadSc
 		return nil, constraint.Set{}, err
 	}
 	parsed, err := schema.Parse(stored.Text)
-	if err == nil {
-		_, err = schema.Validate(parsed)
+	if err != nil {
+		return nil, constraint.Set{}, err
 	}
+	_, err = schema.Validate(parsed)
 	return parsed, cli.ConstraintSet(stored.Constraints), err
 }
 

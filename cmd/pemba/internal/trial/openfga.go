@@ -98,11 +98,14 @@ func (o OpenFGA) Send(ctx context.Context, q Query) (response Result, err error)
 		}
 		return err
 	})
-
-	if err == nil && q.Op == bench.Check && response.Decision == "" {
-		err = &Failure{Code: "malformed response", Message: `the response has no field "allowed"`}
+	if err != nil {
+		return response, err
 	}
-	return response, err
+
+	if q.Op == bench.Check && response.Decision == "" {
+		return response, &Failure{Code: "malformed response", Message: `the response has no field "allowed"`}
+	}
+	return response, nil
 }
 
 // Stores returns the IDs of the server's OpenFGA stores. It reads only the first page.

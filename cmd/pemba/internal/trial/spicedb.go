@@ -114,10 +114,13 @@ func sendToSpiceDB(ctx context.Context, service v1.PermissionsServiceClient, que
 		Consistency: consistency,
 	})
 	response.Decision = spiceDBDecisions[reply.GetPermissionship()]
-	if err == nil && response.Decision == "" {
-		err = &Failure{Code: "malformed response", Message: "the response has no permissionship"}
+	if err != nil {
+		return response, err
 	}
-	return response, err
+	if response.Decision == "" {
+		return response, &Failure{Code: "malformed response", Message: "the response has no permissionship"}
+	}
+	return response, nil
 }
 
 var spiceDBDecisions = map[v1.CheckPermissionResponse_Permissionship]Decision{
@@ -156,10 +159,10 @@ func receiveAll[M any](stream grpc.ServerStreamingClient[M], visit func(*M) erro
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
-		if err == nil {
-			err = visit(m)
-		}
 		if err != nil {
+			return err
+		}
+		if err := visit(m); err != nil {
 			return err
 		}
 	}
