@@ -41,7 +41,8 @@ func (c *change) move(resource, to Resource) error {
 	}
 
 	if !slices.Contains(kind.Parents, FolderKind) {
-		return invalid("resource.kind", resource.Kind, fmt.Sprintf("a %s cannot be in a folder", resource.Kind), "it can only be in a "+strings.Join(kind.Parents, " or a "))
+		return invalid("resource.kind", resource.Kind, fmt.Sprintf("a %s cannot be in a folder", resource.Kind),
+			"it can only be in a "+strings.Join(kind.Parents, " or a "))
 	}
 	from := slices.IndexFunc(path, func(p Resource) bool { return p.Kind == FolderKind })
 	if from < 0 {

@@ -194,7 +194,14 @@ func protoRecord(record *audit.Record) *pembav1.AuditRecord {
 
 	// Count is positive only in records that describe API calls.
 	if record.Count > 0 {
-		out.Call = &pembav1.AuditCall{NodeId: record.Node, Method: record.Method, CodeName: record.Code, ErrorReason: record.Reason, Message: record.Message, Count: uint64(record.Count)}
+		out.Call = &pembav1.AuditCall{
+			NodeId:      record.Node,
+			Method:      record.Method,
+			CodeName:    record.Code,
+			ErrorReason: record.Reason,
+			Message:     record.Message,
+			Count:       uint64(record.Count),
+		}
 		if !record.Last.IsZero() {
 			out.Call.LastTime = timestamppb.New(record.Last)
 		}

@@ -101,7 +101,8 @@ func runSetting(ctx context.Context, opts *options, out, log io.Writer) error {
 			return fmt.Errorf("--publish runs in the root of the repository: %w", err)
 		}
 		if strings.HasSuffix(versionOf(ctx, opts.spawn), " devel") {
-			return fmt.Errorf("--publish: %s does not know its commit, so nobody could repeat the results; build it in a git clone with GOFLAGS=-buildvcs=true", opts.spawn)
+			return fmt.Errorf("--publish: %s does not know its commit, so nobody could repeat the results; build it in a git clone with GOFLAGS=-buildvcs=true",
+				opts.spawn)
 		}
 	}
 

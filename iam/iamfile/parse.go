@@ -218,7 +218,8 @@ func (p *parser) field(declaration *Declaration, key, value *yaml.Node) {
 				if err != nil {
 					p.errorAt(m.Line, "%v", err)
 				}
-				declaration.Bindings = append(declaration.Bindings, Binding{Reference{role.Value, Position{p.file, role.Line}}, Reference{subject, m.Position}, expiresAt})
+				declaration.Bindings = append(declaration.Bindings,
+					Binding{Reference{role.Value, Position{p.file, role.Line}}, Reference{subject, m.Position}, expiresAt})
 			}
 		})
 	case key.Value == "authoritative_roles" && declaration.Kind.HasBindings:

@@ -92,7 +92,9 @@ func (o *offboarding) run(ctx context.Context, servers *cli.Servers, args []stri
 	}
 
 	result := &pb.Offboarding{}
-	err = cli.StreamReview(ctx, servers, pb.ReviewServiceClient.Offboard, confirmation, func(part *pb.OffboardResponse) { proto.Merge(result, part.GetOffboarding()) })
+	err = cli.StreamReview(ctx, servers, pb.ReviewServiceClient.Offboard, confirmation, func(part *pb.OffboardResponse) {
+		proto.Merge(result, part.GetOffboarding())
+	})
 	if err != nil {
 		hint := "rerun the command to see what is left; if tuples were deleted, " + o.undoHint(subject, preview, bulk.Now)
 		if failover.Reason(err) == apierr.MissingScope {
