@@ -31,7 +31,10 @@ const (
 )
 
 var verdictTexts = map[Verdict]string{
-	WithinNoise: "within the noise", Tolerated: "within the tolerance", TooNoisy: "too noisy to tell", NoiseUnknown: "noise unknown",
+	WithinNoise:   "within the noise",
+	Tolerated:     "within the tolerance",
+	TooNoisy:      "too noisy to tell",
+	NoiseUnknown:  "noise unknown",
 	NotComparable: "not comparable",
 }
 

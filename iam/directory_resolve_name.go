@@ -27,8 +27,14 @@ const (
 // is the sequence of kinds that leads from the organization down to the scope. For example, folder names are
 // unique within a cloud, so FolderKind maps to {CloudKind}.
 var nameScopes = map[string][]string{
-	OrganizationKind: {}, CloudKind: {}, GroupKind: {}, RoleKind: {}, FederationKind: {},
-	FolderKind: {CloudKind}, ServiceAccountKind: {CloudKind}, WorkloadFederationKind: {CloudKind, FolderKind},
+	OrganizationKind:       {},
+	CloudKind:              {},
+	GroupKind:              {},
+	RoleKind:               {},
+	FederationKind:         {},
+	FolderKind:             {CloudKind},
+	ServiceAccountKind:     {CloudKind},
+	WorkloadFederationKind: {CloudKind, FolderKind},
 }
 
 var generatedID = regexp.MustCompile("^(" +

@@ -185,8 +185,13 @@ func alreadyInitialized(v *authz.ReservedView, ids *Initialized, publicPEM strin
 	var k Key
 	if found, err := load(v, keyKey(ids.KeyID), &k); err == nil && found && k.PublicPEM == publicPEM {
 		e.Fix = "it was initialized with this key: continue with it"
-		e.Metadata = map[string]string{"organization_id": ids.OrganizationID, "cloud_id": ids.CloudID, "folder_id": ids.FolderID,
-			"service_account_id": ids.AccountID, "key_id": ids.KeyID}
+		e.Metadata = map[string]string{
+			"organization_id":    ids.OrganizationID,
+			"cloud_id":           ids.CloudID,
+			"folder_id":          ids.FolderID,
+			"service_account_id": ids.AccountID,
+			"key_id":             ids.KeyID,
+		}
 	}
 	return e
 }

@@ -39,8 +39,13 @@ const (
 )
 
 var reasons = [...]Reason{
-	notReady: "not ready", isStale: "stale", otherTenant: "other tenant", notCovered: "permission",
-	latest: "latest", paged: "page", undecided: "error",
+	notReady:    "not ready",
+	isStale:     "stale",
+	otherTenant: "other tenant",
+	notCovered:  "permission",
+	latest:      "latest",
+	paged:       "page",
+	undecided:   "error",
 }
 
 // counts are the counters for Status.

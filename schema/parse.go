@@ -21,8 +21,14 @@ const (
 
 // useFlags lists the flags of the use directive. The value says whether pemba supports the flag.
 var useFlags = map[string]bool{
-	flagChains: true, "expiration": true, "import": true, "openfga": true, "partial": true, "self": true, "typechecking": true,
-	"deprecation": false,
+	flagChains:     true,
+	"expiration":   true,
+	"import":       true,
+	"openfga":      true,
+	"partial":      true,
+	"self":         true,
+	"typechecking": true,
+	"deprecation":  false,
 }
 
 // keywords lists the words that can be names only in backquotes. Words that are special in just one

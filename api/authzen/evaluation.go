@@ -197,7 +197,8 @@ func newResponse(a authz.Result, err error) *pb.EvaluationResponse {
 	case err != nil:
 		e := guard.Shorten(guard.DomainError(err), openfga.MaxErrorText)
 		return deniedWith("error", structpb.NewStructValue(&structpb.Struct{Fields: map[string]*structpb.Value{
-			"status": structpb.NewNumberValue(float64(openfga.HTTPStatus(e))), "message": structpb.NewStringValue(e.Error()),
+			"status":  structpb.NewNumberValue(float64(openfga.HTTPStatus(e))),
+			"message": structpb.NewStringValue(e.Error()),
 		}}))
 	case a.Decision == authz.Conditional:
 		names := &structpb.ListValue{}

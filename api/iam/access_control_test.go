@@ -254,8 +254,8 @@ func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageD
 			value = []proto.Message{mask("service_account_id")}
 		case f.Name() == "resource_id":
 			value = w.resourceID(name)
-			// This AddUser call adds a plain user account, which belongs to no federation.
 		case f.Name() == "federation_id" && strings.HasSuffix(name, "/AddUser"):
+			// This AddUser call adds a plain user account, which belongs to no federation.
 			value = nil
 		}
 
@@ -270,8 +270,8 @@ func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageD
 			for _, v := range value {
 				m.Mutable(f).List().Append(protoreflect.ValueOfString(v))
 			}
-			// The field has a different message type in each API, so there are several candidates.
 		case []proto.Message:
+			// The field has a different message type in each API, so there are several candidates.
 			for _, v := range value {
 				if f.Message() == nil || f.Message().FullName() != v.ProtoReflect().Descriptor().FullName() {
 					continue

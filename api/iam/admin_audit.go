@@ -146,8 +146,11 @@ func authenticationOf(e *core.RecordedEvent) *pb.AuditAuthentication {
 // auditType returns the name of a subject type in Yandex Cloud's audit logs.
 func auditType(t core.SubjectType) string {
 	return map[core.SubjectType]string{
-		core.UserAccount: "YANDEX_PASSPORT_USER_ACCOUNT", core.FederatedUser: "FEDERATED_USER_ACCOUNT", core.ServiceAccount: "SERVICE_ACCOUNT",
-		core.GroupSubject: "GROUP", core.System: "SYSTEM",
+		core.UserAccount:    "YANDEX_PASSPORT_USER_ACCOUNT",
+		core.FederatedUser:  "FEDERATED_USER_ACCOUNT",
+		core.ServiceAccount: "SERVICE_ACCOUNT",
+		core.GroupSubject:   "GROUP",
+		core.System:         "SYSTEM",
 	}[t]
 }
 
@@ -199,9 +202,14 @@ func addChanges(out map[string]any, e *core.RecordedEvent) {
 		out[list] = append(all, row)
 	}
 	for _, d := range e.Bindings {
-		row := map[string]any{"action": action(d.Remove), "access_binding": map[string]any{
-			"role_id": d.RoleID, "subject_id": d.Subject.ID, "subject_type": auditType(d.Subject.Type),
-		}}
+		row := map[string]any{
+			"action": action(d.Remove),
+			"access_binding": map[string]any{
+				"role_id":      d.RoleID,
+				"subject_id":   d.Subject.ID,
+				"subject_type": auditType(d.Subject.Type),
+			},
+		}
 		if d.ExpiresAt != 0 {
 			row["expires_at"] = time.Unix(0, d.ExpiresAt).UTC().Format(time.RFC3339Nano)
 		}

@@ -84,7 +84,9 @@ func storedContextOf(field string, i int, t tuple.Tuple, s *structpb.Struct) (st
 			Message: fmt.Sprintf("the caveat's context has %d bytes", len(text)),
 			Fix:     fmt.Sprintf("the limit is %d", tuple.MaxContextLen),
 			Metadata: map[string]string{
-				"relationship": t.Key().String(), "context_size": strconv.Itoa(len(text)), "max_allowed_size": strconv.Itoa(tuple.MaxContextLen),
+				"relationship":     t.Key().String(),
+				"context_size":     strconv.Itoa(len(text)),
+				"max_allowed_size": strconv.Itoa(tuple.MaxContextLen),
 			},
 		}
 	}

@@ -179,7 +179,11 @@ func refine(failure *authz.Error, metadata map[string]string) errorMapping {
 			// SpiceDB counts lines and columns from 0.
 			line, column := strconv.Itoa(first.Line-1), strconv.Itoa(first.Column-1)
 			maps.Copy(metadata, map[string]string{
-				"start_line_number": line, "end_line_number": line, "start_column_position": column, "end_column_position": column, "source_code": first.Word,
+				"start_line_number":     line,
+				"end_line_number":       line,
+				"start_column_position": column,
+				"end_column_position":   column,
+				"source_code":           first.Word,
 			})
 		}
 		if ok && first.Syntax {
@@ -196,8 +200,12 @@ func refine(failure *authz.Error, metadata map[string]string) errorMapping {
 		metadata["relationship"] = failure.Value
 		if t, err := tuple.ParseTuple(failure.Value); err == nil {
 			maps.Copy(metadata, map[string]string{
-				"resource_type": t.Object.Type, "resource_object_id": t.Object.ID, "resource_relation": t.Relation,
-				"subject_type": t.Subject.Type, "subject_object_id": t.Subject.ID, "subject_relation": t.Subject.Relation,
+				"resource_type":      t.Object.Type,
+				"resource_object_id": t.Object.ID,
+				"resource_relation":  t.Relation,
+				"subject_type":       t.Subject.Type,
+				"subject_object_id":  t.Subject.ID,
+				"subject_relation":   t.Subject.Relation,
 			})
 		}
 	}

@@ -132,8 +132,13 @@ func withFilter(e *authz.Error, prefix string, f tuple.Filter) *authz.Error {
 	out.Metadata = map[string]string{}
 	maps.Copy(out.Metadata, e.Metadata)
 	for name, value := range map[string]string{
-		"resource_type": f.Type, "resource_id": f.ID, "resource_id_prefix": f.IDPrefix, "relation": f.Relation,
-		"subject_type": f.SubjectType, "subject_id": f.SubjectID, "subject_relation": f.SubjectRelation,
+		"resource_type":      f.Type,
+		"resource_id":        f.ID,
+		"resource_id_prefix": f.IDPrefix,
+		"relation":           f.Relation,
+		"subject_type":       f.SubjectType,
+		"subject_id":         f.SubjectID,
+		"subject_relation":   f.SubjectRelation,
 	} {
 		if value != "" && value != tuple.NonUserset {
 			out.Metadata[prefix+name] = value

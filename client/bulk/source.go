@@ -211,7 +211,10 @@ func (s Source) filter(keep func(Update) bool) Source {
 
 // operations maps each Op to its protobuf value.
 var operations = map[Op]pb.Update_Operation{
-	OpCreate: pb.Update_OPERATION_CREATE, OpTouch: pb.Update_OPERATION_TOUCH, OpDelete: pb.Update_OPERATION_DELETE, OpReplace: pb.Update_OPERATION_REPLACE,
+	OpCreate:  pb.Update_OPERATION_CREATE,
+	OpTouch:   pb.Update_OPERATION_TOUCH,
+	OpDelete:  pb.Update_OPERATION_DELETE,
+	OpReplace: pb.Update_OPERATION_REPLACE,
 }
 
 func updateMessages(batch []Update) []*pb.Update {

@@ -186,7 +186,7 @@ class Handler(BaseHTTPRequestHandler):
             self.reply(404)
 
     def github(self):
-        if self.token() != TOKEN or self.is_write and not self.may_write("contents"):
+        if self.token() != TOKEN or (self.is_write and not self.may_write("contents")):
             return self.reply(403, {})
         if self.url.path == "/id-token":
             return self.reply(200, {"value": f"id-token-for-{self.server.job.get('environment')}"})

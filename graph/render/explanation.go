@@ -152,8 +152,10 @@ func details(s *graph.Step, note string) []string {
 func caveatLines(s *graph.Step) []string {
 	c := s.Caveat
 	result := map[graph.Outcome]string{
-		graph.OutcomeDenied: "is false", graph.OutcomeConditional: "needs " + strings.Join(c.Missing, ", "),
-		graph.OutcomeFailed: "failed, " + oneLine(c.Err), graph.OutcomeAllowed: "is true",
+		graph.OutcomeDenied:      "is false",
+		graph.OutcomeConditional: "needs " + strings.Join(c.Missing, ", "),
+		graph.OutcomeFailed:      "failed, " + oneLine(c.Err),
+		graph.OutcomeAllowed:     "is true",
 	}[c.Outcome]
 	out := []string{"caveat " + c.Name + " " + result + ": " + oneLine(c.Expression)}
 	if c.Context == tuple.OmittedContext {

@@ -35,8 +35,12 @@ const (
 // String returns the name of the kind with its article, such as "a validation file".
 func (k Kind) String() string {
 	return [...]string{
-		ValidationFile: "a validation file", SchemaFile: "a schema", TupleFile: "a file of tuples",
-		ModelFile: "an OpenFGA model", OpenFGAStoreFile: "an OpenFGA store file", OpenFGATupleFile: "a file of OpenFGA's tuples",
+		ValidationFile:   "a validation file",
+		SchemaFile:       "a schema",
+		TupleFile:        "a file of tuples",
+		ModelFile:        "an OpenFGA model",
+		OpenFGAStoreFile: "an OpenFGA store file",
+		OpenFGATupleFile: "a file of OpenFGA's tuples",
 	}[k]
 }
 
@@ -77,8 +81,13 @@ var (
 
 // formatOfExtension maps a file extension to a format. It is used only if the content is not recognized.
 var formatOfExtension = map[string]format{
-	".zed": {kind: SchemaFile}, ".yaml": {kind: ValidationFile}, ".yml": {kind: ValidationFile},
-	".fga": {kind: ModelFile}, ".openfga": {kind: ModelFile}, ".mod": {ModelFile, moduleList}, ".csv": {OpenFGATupleFile, csvTable},
+	".zed":     {kind: SchemaFile},
+	".yaml":    {kind: ValidationFile},
+	".yml":     {kind: ValidationFile},
+	".fga":     {kind: ModelFile},
+	".openfga": {kind: ModelFile},
+	".mod":     {ModelFile, moduleList},
+	".csv":     {OpenFGATupleFile, csvTable},
 }
 
 // Recognize returns the kind of a file. It judges by the content, so that it also works for standard input.

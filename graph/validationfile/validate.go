@@ -186,7 +186,9 @@ func (ev *evaluator) warnOfUnknownIDs(ctx context.Context, file string, line int
 
 // expectedDecisions maps each kind of assertion to the decision that it expects.
 var expectedDecisions = map[string]graph.Decision{
-	"assertTrue": graph.Allowed, "assertCaveated": graph.Conditional, "assertFalse": graph.Denied,
+	"assertTrue":     graph.Allowed,
+	"assertCaveated": graph.Conditional,
+	"assertFalse":    graph.Denied,
 }
 
 // assert evaluates an assertion. It returns nil if the assertion holds.

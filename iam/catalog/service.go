@@ -45,8 +45,14 @@ var tierOfRole = map[string]string{"auditor": "audit", "viewer": "read", "editor
 // standardActions lists the actions that every resource kind has. It maps each action to the weakest
 // primitive role that grants it by default.
 var standardActions = map[string]string{
-	"get": "auditor", "list": "auditor", "listOperations": "auditor", "listAccessBindings": "auditor",
-	"create": "editor", "update": "editor", "delete": "editor", "use": "editor",
+	"get":                  "auditor",
+	"list":                 "auditor",
+	"listOperations":       "auditor",
+	"listAccessBindings":   "auditor",
+	"create":               "editor",
+	"update":               "editor",
+	"delete":               "editor",
+	"use":                  "editor",
 	"updateAccessBindings": "admin",
 }
 

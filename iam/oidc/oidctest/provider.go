@@ -54,8 +54,14 @@ func New(t testing.TB) *Provider {
 	p.Rotate()
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
-		p.reply(w, http.StatusOK, map[string]any{"issuer": p.URL, "jwks_uri": p.KeySetURL(), "authorization_endpoint": p.URL + "/authorize",
-			"token_endpoint": p.URL + "/token", "device_authorization_endpoint": p.URL + "/device", "userinfo_endpoint": p.URL + "/userinfo"})
+		p.reply(w, http.StatusOK, map[string]any{
+			"issuer":                        p.URL,
+			"jwks_uri":                      p.KeySetURL(),
+			"authorization_endpoint":        p.URL + "/authorize",
+			"token_endpoint":                p.URL + "/token",
+			"device_authorization_endpoint": p.URL + "/device",
+			"userinfo_endpoint":             p.URL + "/userinfo",
+		})
 	})
 	mux.HandleFunc("GET /keys", p.serveKeys)
 	mux.HandleFunc("GET /authorize", p.authorize)
@@ -207,8 +213,13 @@ func (p *Provider) authorizeDevice(w http.ResponseWriter, r *http.Request) {
 	if err := r.ParseForm(); err != nil {
 		p.t.Error(err)
 	}
-	p.reply(w, http.StatusOK, map[string]any{"device_code": p.grant(r.PostForm), "user_code": "ABCD-EFGH", "verification_uri": p.URL + "/activate",
-		"expires_in": 60, "interval": 1})
+	p.reply(w, http.StatusOK, map[string]any{
+		"device_code":      p.grant(r.PostForm),
+		"user_code":        "ABCD-EFGH",
+		"verification_uri": p.URL + "/activate",
+		"expires_in":       60,
+		"interval":         1,
+	})
 }
 
 // token exchanges a code for an ID token. It answers the first request of the device flow with

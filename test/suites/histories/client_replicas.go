@@ -21,7 +21,9 @@ const replicaStaleness = time.Second
 
 // decisions maps the decisions of package client to their protobuf values.
 var decisions = map[pemba.Decision]pb.Decision{
-	pemba.Allowed: pb.Decision_DECISION_ALLOWED, pemba.Denied: pb.Decision_DECISION_DENIED, pemba.Conditional: pb.Decision_DECISION_CONDITIONAL,
+	pemba.Allowed:     pb.Decision_DECISION_ALLOWED,
+	pemba.Denied:      pb.Decision_DECISION_DENIED,
+	pemba.Conditional: pb.Decision_DECISION_CONDITIONAL,
 }
 
 // queryReplica opens an in-process replica, which initially connects to the given node. Until ctx ends, it

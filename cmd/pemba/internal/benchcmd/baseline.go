@@ -131,8 +131,12 @@ func noiseText(c *bench.Change) string {
 }
 
 var verdictStyles = map[bench.Verdict]cli.Style{
-	bench.Better: cli.Good, bench.Worse: cli.Bad,
-	bench.TooNoisy: cli.Caution, bench.NoiseUnknown: cli.Caution, bench.Stalled: cli.Caution, bench.NotComparable: cli.Caution,
+	bench.Better:        cli.Good,
+	bench.Worse:         cli.Bad,
+	bench.TooNoisy:      cli.Caution,
+	bench.NoiseUnknown:  cli.Caution,
+	bench.Stalled:       cli.Caution,
+	bench.NotComparable: cli.Caution,
 }
 
 // baselineStyle returns the style for printing the baseline summary.

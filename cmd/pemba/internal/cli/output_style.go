@@ -32,7 +32,10 @@ const (
 // palette maps styles to colors. It uses only the basic ANSI colors, which each terminal adapts to its dark
 // or light background.
 var palette = map[Style]*color.Color{
-	Good: newColor(color.FgGreen), Bad: newColor(color.FgRed), Caution: newColor(color.FgYellow), Heading: newColor(color.Bold),
+	Good:     newColor(color.FgGreen),
+	Bad:      newColor(color.FgRed),
+	Caution:  newColor(color.FgYellow),
+	Heading:  newColor(color.Bold),
 	Relation: newColor(color.FgBlue),
 }
 

@@ -91,7 +91,10 @@ func (d *objectDeletion) printJSON(result client.DeleteObjectResult) error {
 		kept = append(kept, map[string]string{"tuple": k.Tuple.String(), "message": k.Message})
 	}
 	return cli.PrintJSON(d.env.Out, map[string]any{
-		"deleted_tuples": deleted, "kept_tuples": kept, "start_token": result.StartToken, "consistency_token": result.ConsistencyToken,
+		"deleted_tuples":    deleted,
+		"kept_tuples":       kept,
+		"start_token":       result.StartToken,
+		"consistency_token": result.ConsistencyToken,
 	})
 }
 

@@ -135,8 +135,14 @@ func (p *migrationPrinter) printResults(results []migrate.Result) error {
 			failed++
 		case p.stdio.JSON:
 			err = cli.PrintJSON(p.stdio.Out, map[string]any{
-				"tenant": r.Tenant, "tuple_count": r.Tuples, "change_count": r.Changes, "difference_count": r.Findings(), "consistency_token": r.Token,
-				"unevaluable_tuples": append([]string{}, r.Unevaluable...), "source_changed": r.HasSourceChanged, "tenant_deleted": r.IsDeleted,
+				"tenant":             r.Tenant,
+				"tuple_count":        r.Tuples,
+				"change_count":       r.Changes,
+				"difference_count":   r.Findings(),
+				"consistency_token":  r.Token,
+				"unevaluable_tuples": append([]string{}, r.Unevaluable...),
+				"source_changed":     r.HasSourceChanged,
+				"tenant_deleted":     r.IsDeleted,
 			})
 		case r.Findings() == 0:
 			cli.Println(p.stdio.Err, cli.Good.Textf("tenant %s equals the source", r.Tenant), ": ", cli.TuplesText(r.Tuples))

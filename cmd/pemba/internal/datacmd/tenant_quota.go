@@ -68,7 +68,9 @@ func tenantQuota(ctx context.Context, s *cli.Servers, name, maxSize string) (*pb
 func printTenantQuota(stdio *cli.IO, quota *pb.TenantQuota) error {
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, map[string]any{
-			"size_bytes": quota.GetSizeBytes(), "max_size_bytes": quota.GetMaxSizeBytes(), "is_default": quota.GetIsDefault(),
+			"size_bytes":     quota.GetSizeBytes(),
+			"max_size_bytes": quota.GetMaxSizeBytes(),
+			"is_default":     quota.GetIsDefault(),
 		})
 	}
 	text := "none"

@@ -254,7 +254,10 @@ func (f fileServer) update(ctx context.Context, node *iamfile.Node, fields []str
 // federationFields maps a federation's field names in a file to the names in Yandex Cloud's API. Fields that
 // are not listed here belong to the federation's identity provider.
 var federationFields = map[string]string{
-	"description": "description", "labels": "labels", "create_users": "auto_create_account_on_login", "ignore_case": "case_insensitive_name_ids",
+	"description":   "description",
+	"labels":        "labels",
+	"create_users":  "auto_create_account_on_login",
+	"ignore_case":   "case_insensitive_name_ids",
 	"max_login_age": "cookie_max_age",
 }
 

@@ -16,14 +16,22 @@ import (
 
 // shortKinds maps the abbreviations that the CLI accepts to the full names of resource kinds.
 var shortKinds = map[string]string{
-	"organization": iam.OrganizationKind, "cloud": iam.CloudKind, "folder": iam.FolderKind, "account": iam.ServiceAccountKind,
-	"group": iam.GroupKind, "role": iam.RoleKind, "federation": iam.FederationKind, "workload-federation": iam.WorkloadFederationKind,
+	"organization":        iam.OrganizationKind,
+	"cloud":               iam.CloudKind,
+	"folder":              iam.FolderKind,
+	"account":             iam.ServiceAccountKind,
+	"group":               iam.GroupKind,
+	"role":                iam.RoleKind,
+	"federation":          iam.FederationKind,
+	"workload-federation": iam.WorkloadFederationKind,
 }
 
 // subjectKinds maps each subject type to the corresponding kind in ResolveName requests.
 var subjectKinds = map[string]string{
-	string(iam.ServiceAccount): iam.ServiceAccountKind, string(iam.GroupSubject): iam.GroupKind,
-	string(iam.UserAccount): string(iam.UserAccount), string(iam.FederatedUser): string(iam.FederatedUser),
+	string(iam.ServiceAccount): iam.ServiceAccountKind,
+	string(iam.GroupSubject):   iam.GroupKind,
+	string(iam.UserAccount):    string(iam.UserAccount),
+	string(iam.FederatedUser):  string(iam.FederatedUser),
 }
 
 var primitiveRoles = []string{"auditor", "viewer", "editor", "admin"}

@@ -283,7 +283,10 @@ func repeatedText(r *audit.Record) string {
 }
 
 var kindTexts = map[audit.Kind]string{
-	audit.Write: "write to", audit.CreateTenant: "create tenant", audit.DeleteTenant: "delete tenant", audit.Recover: "recover the cluster",
+	audit.Write:        "write to",
+	audit.CreateTenant: "create tenant",
+	audit.DeleteTenant: "delete tenant",
+	audit.Recover:      "recover the cluster",
 }
 
 var recordKinds = map[pb.AuditRecord_Kind]audit.Kind{

@@ -166,7 +166,11 @@ func (f *forwardAuthCommand) printRoute(method, url string) error {
 		text = fmt.Sprintf("route: %s\ncheck: none, the route admits every signed-in user", route.Match)
 	default:
 		result = map[string]string{
-			"state": "protected", "route": route.Match, "object": object.String(), "permission": route.Permission, "consistency": route.Consistency,
+			"state":       "protected",
+			"route":       route.Match,
+			"object":      object.String(),
+			"permission":  route.Permission,
+			"consistency": route.Consistency,
 		}
 		text = fmt.Sprintf("route: %s\ncheck: %s %s %s:SUBJECT (consistency %s)", route.Match, object, route.Permission, f.config.Subject.Type, route.Consistency)
 	}

@@ -85,8 +85,12 @@ func (r *restoreOptions) report(m *backup.Manifest, restored cluster.Restored) e
 	}
 	if r.env.JSON {
 		return cli.PrintJSON(r.env.Out, map[string]any{
-			"cluster_id": restored.ClusterID, "revision": restored.Revision, "backup_time": m.Time.UTC().Format(time.RFC3339),
-			"tenant_count": tenants, "tuple_count": tuples, "master_key_fingerprint": m.MasterKey,
+			"cluster_id":             restored.ClusterID,
+			"revision":               restored.Revision,
+			"backup_time":            m.Time.UTC().Format(time.RFC3339),
+			"tenant_count":           tenants,
+			"tuple_count":            tuples,
+			"master_key_fingerprint": m.MasterKey,
 		})
 	}
 	for _, note := range r.notes(m) {

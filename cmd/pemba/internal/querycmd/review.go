@@ -298,7 +298,9 @@ func (r *reviewCommand) printChanges(out io.Writer, earlier, later *review.File)
 
 	if r.env.JSON {
 		return status, cli.PrintJSON(out, map[string]any{
-			"before": jsonHeader(earlier), "after": jsonHeader(later), "changes": append([]review.Change{}, changes...),
+			"before":  jsonHeader(earlier),
+			"after":   jsonHeader(later),
+			"changes": append([]review.Change{}, changes...),
 		})
 	}
 

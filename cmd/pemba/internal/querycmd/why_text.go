@@ -23,8 +23,11 @@ func reasonText(reply *pb.ExplainResponse) cli.Text {
 // stepStyles gives the style for each line of an evaluation tree, by the line's first word. The word
 // "matches" is Bad because it marks an exclusion that denies access.
 var stepStyles = map[string]cli.Style{
-	graph.OutcomeAllowed.String(): cli.Good, graph.OutcomeDenied.String(): cli.Bad, graph.OutcomeConditional.String(): cli.Caution,
-	graph.OutcomeFailed.String(): cli.Bad, "matches": cli.Bad,
+	graph.OutcomeAllowed.String():     cli.Good,
+	graph.OutcomeDenied.String():      cli.Bad,
+	graph.OutcomeConditional.String(): cli.Caution,
+	graph.OutcomeFailed.String():      cli.Bad,
+	"matches":                         cli.Bad,
 }
 
 // treeText returns the summary of an explanation, followed by the steps of the evaluation.

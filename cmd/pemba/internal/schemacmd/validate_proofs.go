@@ -113,7 +113,10 @@ type counterexampleResult struct {
 }
 
 var verdictStates = map[prove.Verdict]string{
-	prove.Undecided: "undecided", prove.Violated: "violated", prove.ProvedWithoutCycles: "proved_if_acyclic", prove.Proved: "proved",
+	prove.Undecided:           "undecided",
+	prove.Violated:            "violated",
+	prove.ProvedWithoutCycles: "proved_if_acyclic",
+	prove.Proved:              "proved",
 }
 
 func invariantResults(proofs []validationfile.Proof) (results []invariantResult) {

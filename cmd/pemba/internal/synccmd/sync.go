@@ -72,9 +72,14 @@ func printSync(stdio *cli.IO, s syncclient.Sync) error {
 
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, map[string]any{
-			"name": s.Fence.Name, "state": state, "shapes": append([]string{}, s.Shapes...), "source": s.Source,
-			"age_seconds": s.Age.Seconds(), "faults": append([]string{}, s.Faults...),
-			"max_age_seconds": s.MaxAge.Seconds(), "released_shapes": append([]string{}, s.ReleasedShapes...),
+			"name":            s.Fence.Name,
+			"state":           state,
+			"shapes":          append([]string{}, s.Shapes...),
+			"source":          s.Source,
+			"age_seconds":     s.Age.Seconds(),
+			"faults":          append([]string{}, s.Faults...),
+			"max_age_seconds": s.MaxAge.Seconds(),
+			"released_shapes": append([]string{}, s.ReleasedShapes...),
 		})
 	}
 

@@ -100,6 +100,9 @@ func parseSpiceDBLine(line []byte) (queries []Query, err error) {
 }
 
 var spiceDBOps = map[string]bench.Op{
-	"CheckPermission": bench.Check, "CheckBulkPermissions": bench.Check, "BulkCheckPermission": bench.Check,
-	"LookupResources": bench.ListObjects, "LookupSubjects": bench.ListSubjects,
+	"CheckPermission":      bench.Check,
+	"CheckBulkPermissions": bench.Check,
+	"BulkCheckPermission":  bench.Check,
+	"LookupResources":      bench.ListObjects,
+	"LookupSubjects":       bench.ListSubjects,
 }
