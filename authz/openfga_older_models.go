@@ -267,7 +267,8 @@ func copiedShapeRecords(v store.View, updates []Update) []store.RecordUpdate {
 	var list []byte
 	for _, u := range updates {
 		shape := u.Tuple
-		shape.Object.ID, shape.Context = "", ""
+		shape.Object.ID = ""
+		shape.Context = ""
 		if !shape.Subject.IsWildcard() {
 			shape.Subject.ID = ""
 		}

@@ -206,7 +206,8 @@ func (s *replicaSnapshot) read(ctx context.Context) (part []byte, isLast bool, e
 			if !isOpen && s.err != nil {
 				return nil, false, internal(s.err)
 			}
-			part, isLast = s.newest, !isOpen
+			part = s.newest
+			isLast = !isOpen
 			s.newest = next
 		case <-heartbeat.C:
 			return nil, false, nil

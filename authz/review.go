@@ -401,7 +401,10 @@ func checkedNames(s *schema.Schema, d, lowered *schema.Definition) []string {
 // limited returns a copy of q that uses ev's evaluation time, limits and task. The duration argument caps the
 // query's timeout. ev must have a task.
 func (ev *Evaluator) limited(ctx context.Context, q review.Query, limit time.Duration) *review.Query {
-	q.Time, q.Now, q.Limits, q.Scheduler = beforeDeadline(ctx, limit), ev.Time, ev.service.opts.Limits, ev.task
+	q.Time = beforeDeadline(ctx, limit)
+	q.Now = ev.Time
+	q.Limits = ev.service.opts.Limits
+	q.Scheduler = ev.task
 	return &q
 }
 

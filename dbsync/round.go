@@ -216,7 +216,8 @@ func withRows(keys postgres.Keys, relation syncfile.Relation, rows []BadRow) pos
 	}
 	union := func(a, b []string) []string { return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b)))) }
 	if len(objects)+len(subjects) > 0 {
-		keys.Objects, keys.Subjects = union(keys.Objects, objects), union(keys.Subjects, subjects)
+		keys.Objects = union(keys.Objects, objects)
+		keys.Subjects = union(keys.Subjects, subjects)
 	}
 	return keys
 }

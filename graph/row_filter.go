@@ -203,7 +203,8 @@ func (b *filterBuilder) build() (RowFilter, error) {
 	if isTooLarge(cause) || errors.As(cause, new(expansionError)) {
 		plain.fallback = cause.Error()
 	}
-	plain.suspects, b.missing = b.suspectsOf(&formula{literal: literal{shape: -1, target: b.r.Program}}), nil
+	plain.suspects = b.suspectsOf(&formula{literal: literal{shape: -1, target: b.r.Program}})
+	b.missing = nil
 	filter, err := b.complete(plain)
 	tooLarge, ok := errors.AsType[*FilterSizeError](err)
 	if !ok {

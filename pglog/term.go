@@ -43,7 +43,9 @@ func (l *Log) addTerm(ctx context.Context, change *headChange) error {
 	change.commands = append(change.commands, begin, end)
 
 	if recordsOf := l.node.config.RecoveryRecords[h.name]; recordsOf != nil && h.isRecovering {
-		template.Tenant, template.Actor, template.Records = h.name, actor, recordsOf(fmt.Sprint(h.incarnation))
+		template.Tenant = h.name
+		template.Actor = actor
+		template.Records = recordsOf(fmt.Sprint(h.incarnation))
 		change.commands = append(change.commands, template)
 	}
 	return nil

@@ -125,7 +125,8 @@ func rejectedLogin(err error, response *oauthError) *authz.Error {
 	case errors.As(err, &token):
 		rejected.Reason = apierr.InvalidIDToken
 	case errors.As(err, &code):
-		rejected.Reason, rejected.Detail = apierr.InvalidCredentials, apierr.Case("invalid_authorization_code")
+		rejected.Reason = apierr.InvalidCredentials
+		rejected.Detail = apierr.Case("invalid_authorization_code")
 	default:
 		return nil
 	}

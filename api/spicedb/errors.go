@@ -226,7 +226,8 @@ func refineUnknown(reason apierr.Reason, name, ofType string, metadata map[strin
 	case reason == apierr.TypeNotFound && typeName.MatchString(name):
 		metadata["definition_name"] = name
 	case reason == apierr.RelationNotFound && relationName.MatchString(name):
-		metadata["definition_name"], metadata["relation_or_permission_name"] = ofType, name
+		metadata["definition_name"] = ofType
+		metadata["relation_or_permission_name"] = name
 	default:
 		return mappingOf(apierr.InvalidField)
 	}

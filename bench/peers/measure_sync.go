@@ -59,7 +59,8 @@ func measureSync(ctx context.Context, pub *publisher, section *results.Section) 
 	if err != nil {
 		return err
 	}
-	schema, file := filepath.Join(dir, "schema.zed"), filepath.Join(dir, "sync.yaml")
+	schema := filepath.Join(dir, "schema.zed")
+	file := filepath.Join(dir, "sync.yaml")
 	if err := errors.Join(os.WriteFile(schema, []byte(syncSchema), 0o600), os.WriteFile(file, []byte(syncFile), 0o600)); err != nil {
 		return err
 	}

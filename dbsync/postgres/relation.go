@@ -63,7 +63,8 @@ func (db *DB) location(r *relation) string {
 
 // fail records err for r, and excludes r from snapshots until it has been verified again.
 func (db *DB) fail(r *relation, err error) {
-	r.layout, r.err = nil, fmt.Errorf("%s: %w", db.location(r), err)
+	r.layout = nil
+	r.err = fmt.Errorf("%s: %w", db.location(r), err)
 	r.postpone()
 }
 

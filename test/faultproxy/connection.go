@@ -37,7 +37,8 @@ func (p *Proxy) serve(client net.Conn, index int) {
 
 	p.mu.Lock()
 	p.conns[c] = struct{}{}
-	dial, addr := p.dial, p.targets[index%len(p.targets)]
+	dial := p.dial
+	addr := p.targets[index%len(p.targets)]
 	if len(p.interceptors) > 0 {
 		dial, addr = dialTCP, p.interceptors[index].Listener.Addr().String()
 	}

@@ -170,7 +170,8 @@ func (f file) declareMessage(m protoreflect.MessageDescriptor) string {
 	text := fmt.Sprintf(syntax.begin, name)
 	for i := range m.Fields().Len() {
 		field := m.Fields().Get(i)
-		format, typ := syntax.field, f.declareTypeOf(field)
+		format := syntax.field
+		typ := f.declareTypeOf(field)
 		if field.IsList() {
 			typ = fmt.Sprintf(f.list, typ)
 		}

@@ -39,7 +39,8 @@ var revocations = []revocation{
 		return writeAs(ctx, tuples, pb.Update_OPERATION_DELETE, grant)
 	},
 	func(ctx context.Context, tuples pb.TupleServiceClient, grant tuple.Tuple) error {
-		grant.Subject.ID, grant.ExpireTime = "ann", tuple.Expiry{}
+		grant.Subject.ID = "ann"
+		grant.ExpireTime = tuple.Expiry{}
 		return writeAs(ctx, tuples, pb.Update_OPERATION_REPLACE, grant)
 	},
 	func(ctx context.Context, tuples pb.TupleServiceClient, grant tuple.Tuple) error {

@@ -213,7 +213,8 @@ func pathTexts(r *review.Record) (texts []string) {
 		return texts
 	}
 
-	authors, times := strings.Split(r.Author, review.PathSeparator), strings.Split(r.Time, review.PathSeparator)
+	authors := strings.Split(r.Author, review.PathSeparator)
+	times := strings.Split(r.Time, review.PathSeparator)
 	for i, path := range strings.Split(r.Paths, review.PathSeparator) {
 		switch path {
 		case review.MorePaths:
