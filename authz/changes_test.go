@@ -65,12 +65,12 @@ type lateTrail struct {
 	trail *audit.Trail
 }
 
-func (n lateTrail) AuditedWrites(ctx context.Context, q audit.WritesQuery) ([]audit.Record, uint64, error) {
-	return n.trail.Writes(ctx, q)
+func (l lateTrail) AuditedWrites(ctx context.Context, q audit.WritesQuery) ([]audit.Record, uint64, error) {
+	return l.trail.Writes(ctx, q)
 }
 
-func (n lateTrail) AuditedRevisionBefore(ctx context.Context, at time.Time) (uint64, error) {
-	return n.trail.RevisionBefore(ctx, at)
+func (l lateTrail) AuditedRevisionBefore(ctx context.Context, at time.Time) (uint64, error) {
+	return l.trail.RevisionBefore(ctx, at)
 }
 
 // withLateTrail returns a world like w whose audit trail starts at the current revision, and that trail. The

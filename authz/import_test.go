@@ -128,9 +128,9 @@ type submitRecorder struct {
 	ids chan string
 }
 
-func (n submitRecorder) Submit(ctx context.Context, c store.Command) (commitlog.Pending, error) {
-	n.ids <- c.CorrelationID
-	return n.Node.Submit(ctx, c)
+func (r submitRecorder) Submit(ctx context.Context, c store.Command) (commitlog.Pending, error) {
+	r.ids <- c.CorrelationID
+	return r.Node.Submit(ctx, c)
 }
 
 func TestImport_BatchesHaveTheCorrelationID(t *testing.T) {

@@ -299,8 +299,8 @@ type OverLimit struct {
 	Limit   int64
 }
 
-func (e *OverLimit) Error() string {
-	return fmt.Sprintf("counter %d is at %d of %d", e.Index, e.Current, e.Limit)
+func (o *OverLimit) Error() string {
+	return fmt.Sprintf("counter %d is at %d of %d", o.Index, o.Current, o.Limit)
 }
 
 // OrganizationSize estimates the memory that an organization's tuples and records use on this node, in bytes.

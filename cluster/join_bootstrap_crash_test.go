@@ -91,8 +91,8 @@ type flakyIdentity struct {
 	f *flaky
 }
 
-func (s flakyIdentity) Save(text []byte) error {
-	return s.f.write(func() error { return s.IdentityStore.Save(text) })
+func (f flakyIdentity) Save(text []byte) error {
+	return f.f.write(func() error { return f.IdentityStore.Save(text) })
 }
 
 // startUntilItWorks restarts cfg's node until the start succeeds.

@@ -69,20 +69,20 @@ type memorySink struct {
 	meta  raft.SnapshotMeta
 }
 
-func (k *memorySink) ID() string    { return k.meta.ID }
-func (k *memorySink) Cancel() error { return nil }
+func (s *memorySink) ID() string    { return s.meta.ID }
+func (s *memorySink) Cancel() error { return nil }
 
-func (k *memorySink) Close() error {
-	if delay := k.store.nextSyncDelay.Swap(0); delay > 0 {
+func (s *memorySink) Close() error {
+	if delay := s.store.nextSyncDelay.Swap(0); delay > 0 {
 		<-time.After(time.Duration(delay))
 	}
-	k.store.mu.Lock()
-	defer k.store.mu.Unlock()
-	if k.store.meta != nil && k.meta.Index < k.store.meta.Index {
+	s.store.mu.Lock()
+	defer s.store.mu.Unlock()
+	if s.store.meta != nil && s.meta.Index < s.store.meta.Index {
 		return nil // The real store also orders snapshots by their position in the log.
 	}
-	k.meta.Size = int64(k.Len())
-	k.store.meta, k.store.state = &k.meta, k.Bytes()
-	k.store.sum = crc32.ChecksumIEEE(k.Bytes())
+	s.meta.Size = int64(s.Len())
+	s.store.meta, s.store.state = &s.meta, s.Bytes()
+	s.store.sum = crc32.ChecksumIEEE(s.Bytes())
 	return nil
 }

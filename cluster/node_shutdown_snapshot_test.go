@@ -33,23 +33,23 @@ type slowSink struct {
 	s *slowSnapshots
 }
 
-func (k *slowSink) Write(p []byte) (int, error) {
+func (s *slowSink) Write(p []byte) (int, error) {
 	select {
-	case k.s.writing <- struct{}{}:
+	case s.s.writing <- struct{}{}:
 	default:
 	}
-	<-time.After(k.s.write)
-	return k.SnapshotSink.Write(p)
+	<-time.After(s.s.write)
+	return s.SnapshotSink.Write(p)
 }
 
-func (k *slowSink) Close() error {
-	<-time.After(k.s.sync)
-	return k.SnapshotSink.Close()
+func (s *slowSink) Close() error {
+	<-time.After(s.s.sync)
+	return s.SnapshotSink.Close()
 }
 
-func (k *slowSink) Cancel() error {
-	k.s.canceled = true
-	return k.SnapshotSink.Cancel()
+func (s *slowSink) Cancel() error {
+	s.s.canceled = true
+	return s.SnapshotSink.Cancel()
 }
 
 // closeDuringSnapshot closes a node while it writes a snapshot, and returns how long that

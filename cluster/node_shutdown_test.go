@@ -102,11 +102,11 @@ type slowReads struct {
 	isSlow *atomic.Bool
 }
 
-func (l slowReads) GetLog(index uint64, e *raft.Log) error {
-	if l.isSlow.Load() {
+func (s slowReads) GetLog(index uint64, e *raft.Log) error {
+	if s.isSlow.Load() {
 		<-time.After(time.Millisecond)
 	}
-	return l.LogStore.GetLog(index, e)
+	return s.LogStore.GetLog(index, e)
 }
 
 func TestReplay_FollowerRespondsToHeartbeatsAndRejectsLeadership(t *testing.T) {

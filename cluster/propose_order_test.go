@@ -21,28 +21,28 @@ type slowLink struct {
 }
 
 // hold starts to delay what is sent to an address.
-func (r *slowLink) hold(to string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.to, r.open = to, make(chan struct{})
+func (l *slowLink) hold(to string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.to, l.open = to, make(chan struct{})
 }
 
-func (r *slowLink) release() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	close(r.open)
-	r.to = ""
+func (l *slowLink) release() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	close(l.open)
+	l.to = ""
 }
 
 // pass returns once a batch may arrive at an address.
-func (r *slowLink) pass(ctx context.Context, to string) {
-	r.mu.Lock()
-	open, holds := r.open, r.to == to
-	r.mu.Unlock()
+func (l *slowLink) pass(ctx context.Context, to string) {
+	l.mu.Lock()
+	open, holds := l.open, l.to == to
+	l.mu.Unlock()
 	if !holds {
 		return
 	}
-	r.held <- struct{}{}
+	l.held <- struct{}{}
 	select {
 	case <-open:
 	case <-ctx.Done():

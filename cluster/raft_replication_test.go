@@ -25,8 +25,8 @@ type threeNodes struct {
 // checksumLog adds checksums like disk.Log.
 type checksumLog struct{ raft.LogStore }
 
-func (s checksumLog) StoreLog(e *raft.Log) error {
-	return s.StoreLogs(disk.WithChecksums([]*raft.Log{e}))
+func (l checksumLog) StoreLog(e *raft.Log) error {
+	return l.StoreLogs(disk.WithChecksums([]*raft.Log{e}))
 }
 
 func openThree(t *testing.T) *threeNodes {

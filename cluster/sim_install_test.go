@@ -229,6 +229,6 @@ type crashPointSink struct {
 	points *crashPoints
 }
 
-func (k crashPointSink) Close() error {
-	return k.points.around(crashBeforeStoring, k.SnapshotSink.Close, crashBeforeRestore)
+func (s crashPointSink) Close() error {
+	return s.points.around(crashBeforeStoring, s.SnapshotSink.Close, crashBeforeRestore)
 }

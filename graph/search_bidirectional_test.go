@@ -218,10 +218,10 @@ type rejectingLender struct {
 	rejections int
 }
 
-func (s *rejectingLender) Lease(context.Context) Lease { return s }
-func (s *rejectingLender) Release()                    {}
-func (s *rejectingLender) Raise(int64) error {
-	s.rejections++
+func (l *rejectingLender) Lease(context.Context) Lease { return l }
+func (l *rejectingLender) Release()                    {}
+func (l *rejectingLender) Raise(int64) error {
+	l.rejections++
 	return errNoMemory
 }
 

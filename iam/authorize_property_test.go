@@ -78,37 +78,37 @@ func newLand(t *testing.T, seed uint64, cache check.Options) *randomWorld {
 func one[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
 
 // somePermissions returns random permissions that owners have.
-func (l *randomWorld) somePermissions() []string {
-	owner, _ := l.catalog.Role(OrganizationOwner)
+func (w *randomWorld) somePermissions() []string {
+	owner, _ := w.catalog.Role(OrganizationOwner)
 	var out []string
-	for range 1 + l.rand.IntN(8) {
-		out = append(out, one(l.rand, owner.Permissions))
+	for range 1 + w.rand.IntN(8) {
+		out = append(out, one(w.rand, owner.Permissions))
 	}
 	return append(out, "compute.instances.start")
 }
 
-func (l *randomWorld) add(r, parent Resource) Resource {
-	l.resources = append(l.resources, r)
+func (w *randomWorld) add(r, parent Resource) Resource {
+	w.resources = append(w.resources, r)
 	if parent != (Resource{}) {
-		l.parents[r] = parent
+		w.parents[r] = parent
 	}
 	return r
 }
 
-func (l *randomWorld) plantHierarchy() {
+func (w *randomWorld) plantHierarchy() {
 	for o := range 2 {
-		org := l.add(l.addOrganization(fmt.Sprintf("o%d", o)), Resource{})
-		for c := range 1 + l.rand.IntN(2) {
-			cloud := l.add(l.addCloud(fmt.Sprintf("c%d%d", o, c), org), org)
-			for f := range 1 + l.rand.IntN(3) {
-				folder := l.add(l.addFolder(fmt.Sprintf("f%d%d%d", o, c, f), cloud), cloud)
-				for i := range 1 + l.rand.IntN(3) {
-					vm := l.add(Resource{"compute.instance", fmt.Sprintf("vm%s-%d", folder.ID, i)}, folder)
-					l.below(vm, folder)
+		org := w.add(w.addOrganization(fmt.Sprintf("o%d", o)), Resource{})
+		for c := range 1 + w.rand.IntN(2) {
+			cloud := w.add(w.addCloud(fmt.Sprintf("c%d%d", o, c), org), org)
+			for f := range 1 + w.rand.IntN(3) {
+				folder := w.add(w.addFolder(fmt.Sprintf("f%d%d%d", o, c, f), cloud), cloud)
+				for i := range 1 + w.rand.IntN(3) {
+					vm := w.add(Resource{"compute.instance", fmt.Sprintf("vm%s-%d", folder.ID, i)}, folder)
+					w.below(vm, folder)
 					// Sometimes add a level below the instance.
-					if l.rand.IntN(3) == 0 {
-						disk := l.add(Resource{"compute.disk", "disk" + vm.ID}, vm)
-						l.below(disk, vm)
+					if w.rand.IntN(3) == 0 {
+						disk := w.add(Resource{"compute.disk", "disk" + vm.ID}, vm)
+						w.below(disk, vm)
 					}
 				}
 			}
@@ -116,205 +116,205 @@ func (l *randomWorld) plantHierarchy() {
 	}
 }
 
-func (l *randomWorld) plantSubjects() {
+func (w *randomWorld) plantSubjects() {
 	var folders []Resource
-	for _, r := range l.resources {
+	for _, r := range w.resources {
 		if r.Kind == FolderKind {
 			folders = append(folders, r)
 		}
 	}
 	for i := range 6 {
-		in := one(l.rand, folders)
-		a := l.addAccount(fmt.Sprintf("sa%d", i), in)
-		l.add(Resource{ServiceAccountKind, a.ID}, in)
-		l.subjects = append(l.subjects, a)
+		in := one(w.rand, folders)
+		a := w.addAccount(fmt.Sprintf("sa%d", i), in)
+		w.add(Resource{ServiceAccountKind, a.ID}, in)
+		w.subjects = append(w.subjects, a)
 	}
-	l.superuser = l.subjects[0]
-	for _, r := range l.resources {
+	w.superuser = w.subjects[0]
+	for _, r := range w.resources {
 		if role := ownerRoleOf(r.Kind); role != "" {
-			l.fixture.grant(role, l.superuser, r)
-			l.bindings[BindingAt{r, Binding{RoleID: role, Subject: l.superuser}}] = true
+			w.fixture.grant(role, w.superuser, r)
+			w.bindings[BindingAt{r, Binding{RoleID: role, Subject: w.superuser}}] = true
 		}
 	}
-	l.put(registrarsKey, map[string][]string{"compute": {l.superuser.ID}})
+	w.put(registrarsKey, map[string][]string{"compute": {w.superuser.ID}})
 	for i, u := range []User{
 		{Type: UserAccount, Organizations: []string{"o0"}}, {Type: UserAccount, Organizations: []string{"o0", "o1"}}, {Type: UserAccount},
 		{Type: FederatedUser, Organizations: []string{"o0"}, FederationID: "fed"}, {Type: FederatedUser, Organizations: []string{"o1"}, FederationID: "fed1"},
 	} {
 		u.ID = fmt.Sprintf("u%d", i)
-		l.users[u.ID] = u
-		l.subjects = append(l.subjects, l.addUser(u))
+		w.users[u.ID] = u
+		w.subjects = append(w.subjects, w.addUser(u))
 	}
-	l.grantees = append(l.grantees, l.subjects...)
+	w.grantees = append(w.grantees, w.subjects...)
 	for i := range 4 {
 		id := fmt.Sprintf("g%d", i)
-		l.members[id], l.groups = map[Subject]bool{}, append(l.groups, id)
-		l.add(Resource{GroupKind, id}, Resource{OrganizationKind, fmt.Sprintf("o%d", i%2)})
-		l.grantees = append(l.grantees, l.addGroup(id, Resource{OrganizationKind, fmt.Sprintf("o%d", i%2)}))
+		w.members[id], w.groups = map[Subject]bool{}, append(w.groups, id)
+		w.add(Resource{GroupKind, id}, Resource{OrganizationKind, fmt.Sprintf("o%d", i%2)})
+		w.grantees = append(w.grantees, w.addGroup(id, Resource{OrganizationKind, fmt.Sprintf("o%d", i%2)}))
 	}
 	for _, id := range []string{AllUsers, AllAuthenticatedUsers, "group:organization:o0:users", "group:organization:o1:users", "group:federation:fed:users"} {
-		l.grantees = append(l.grantees, Subject{System, id})
+		w.grantees = append(w.grantees, Subject{System, id})
 	}
-	l.subjects = append(l.subjects, Subject{})
+	w.subjects = append(w.subjects, Subject{})
 }
 
 // change makes a random change, through the service where possible, and updates the
 // oracle if it succeeds.
-func (l *randomWorld) change() {
-	switch l.rand.IntN(24) {
+func (w *randomWorld) change() {
+	switch w.rand.IntN(24) {
 	case 0:
-		l.changeRole()
+		w.changeRole()
 	case 1, 2, 3:
-		l.changeMember()
+		w.changeMember()
 	case 4:
-		l.setBindings()
+		w.setBindings()
 	case 5, 6, 7:
-		l.grantAnyhow()
-		l.commit(false)
+		w.grantAnyhow()
+		w.commit(false)
 	case 8, 9, 10:
-		l.clock.Add(int64(time.Hour) * one(l.rand, []int64{1, 1, 2, 3, 23}))
-		before := len(l.bindings)
-		l.expire(l.clock.Load())
-		l.seen["expired"] += before - len(l.bindings)
+		w.clock.Add(int64(time.Hour) * one(w.rand, []int64{1, 1, 2, 3, 23}))
+		before := len(w.bindings)
+		w.expire(w.clock.Load())
+		w.seen["expired"] += before - len(w.bindings)
 	case 11, 12, 13:
-		l.move()
+		w.move()
 	case 14:
-		l.setBindings()
+		w.setBindings()
 	default:
-		l.updateBindings()
+		w.updateBindings()
 	}
 }
 
 // grantAnyhow writes a binding directly, even if the service would reject it. Such bindings exist in
 // practice, for example after a role's kinds have changed.
-func (l *randomWorld) grantAnyhow() {
-	b := l.someBinding()
-	if _, exists := l.stored(b); exists {
+func (w *randomWorld) grantAnyhow() {
+	b := w.someBinding()
+	if _, exists := w.stored(b); exists {
 		return
 	}
 	if b.RoleID != CloudOwner && b.RoleID != OrganizationOwner {
-		b.ExpiresAt = l.someExpiry()
+		b.ExpiresAt = w.someExpiry()
 	}
 	for _, t := range storedWith(b.tuple()) {
-		l.updates = append(l.updates, authz.Update{Op: authz.Touch, Tuple: t})
+		w.updates = append(w.updates, authz.Update{Op: authz.Touch, Tuple: t})
 	}
-	l.bind(b)
+	w.bind(b)
 }
 
 // someExpiry returns 0 or a time in the next hours.
-func (l *randomWorld) someExpiry() int64 {
-	if l.rand.IntN(2) == 0 {
+func (w *randomWorld) someExpiry() int64 {
+	if w.rand.IntN(2) == 0 {
 		return 0
 	}
-	return l.clock.Load() + int64(time.Hour)*one(l.rand, []int64{1, 2, 5, 30})
+	return w.clock.Load() + int64(time.Hour)*one(w.rand, []int64{1, 2, 5, 30})
 }
 
 // ofKind returns the resources of a kind.
-func (l *randomWorld) ofKind(kind string) []Resource {
-	return slices.DeleteFunc(slices.Clone(l.resources), func(r Resource) bool { return r.Kind != kind })
+func (w *randomWorld) ofKind(kind string) []Resource {
+	return slices.DeleteFunc(slices.Clone(w.resources), func(r Resource) bool { return r.Kind != kind })
 }
 
 // move moves a random instance or disk to a random folder, which must succeed within an organization.
-func (l *randomWorld) move() {
-	movable := append(l.ofKind("compute.instance"), l.ofKind("compute.disk")...)
-	r, to := one(l.rand, movable), one(l.rand, l.ofKind(FolderKind))
-	_, err := l.Move(l.t.Context(), l.as(l.superuser), r, to.ID)
+func (w *randomWorld) move() {
+	movable := append(w.ofKind("compute.instance"), w.ofKind("compute.disk")...)
+	r, to := one(w.rand, movable), one(w.rand, w.ofKind(FolderKind))
+	_, err := w.Move(w.t.Context(), w.as(w.superuser), r, to.ID)
 	want := "INVALID_FIELD"
-	if l.isAtOrBelow(r, l.parents[l.parents[to]]) {
+	if w.isAtOrBelow(r, w.parents[w.parents[to]]) {
 		want = ""
-		l.parents[r] = to
-		l.seen["moved"]++
+		w.parents[r] = to
+		w.seen["moved"]++
 	}
 	if reason(err) != want {
-		l.t.Fatalf("move %s to %s: got %v, want the reason %q", r, to, err, want)
+		w.t.Fatalf("move %s to %s: got %v, want the reason %q", r, to, err, want)
 	}
 }
 
-func (l *randomWorld) someBinding() BindingAt {
+func (w *randomWorld) someBinding() BindingAt {
 	// Custom roles are decided differently from the others, so they get a large share of the bindings.
-	roles := l.roles
-	if l.rand.IntN(3) == 0 {
-		roles = l.roles[len(l.roles)-3:]
+	roles := w.roles
+	if w.rand.IntN(3) == 0 {
+		roles = w.roles[len(w.roles)-3:]
 	}
-	return BindingAt{one(l.rand, l.resources), Binding{RoleID: one(l.rand, roles), Subject: one(l.rand, l.grantees)}}
+	return BindingAt{one(w.rand, w.resources), Binding{RoleID: one(w.rand, roles), Subject: one(w.rand, w.grantees)}}
 }
 
-func (l *randomWorld) changeRole() {
-	id := one(l.rand, l.roles[len(l.roles)-3:])
-	u := RoleUpdate{ID: id, Permissions: l.somePermissions(), Fields: []string{FieldPermissions}}
-	op, err := l.UpdateRole(l.t.Context(), l.as(l.superuser), u)
+func (w *randomWorld) changeRole() {
+	id := one(w.rand, w.roles[len(w.roles)-3:])
+	u := RoleUpdate{ID: id, Permissions: w.somePermissions(), Fields: []string{FieldPermissions}}
+	op, err := w.UpdateRole(w.t.Context(), w.as(w.superuser), u)
 	if err != nil {
-		l.t.Fatal(err)
+		w.t.Fatal(err)
 	}
-	l.custom[id] = op.Role.Permissions
+	w.custom[id] = op.Role.Permissions
 }
 
-func (l *randomWorld) changeMember() {
-	group, who := one(l.rand, l.groups), one(l.rand, l.subjects[:len(l.subjects)-1])
-	l.members[group][who] = !l.members[group][who]
-	if l.members[group][who] {
-		l.updates = append(l.updates, authz.Update{Op: authz.Touch, Tuple: memberOf(group, who)})
+func (w *randomWorld) changeMember() {
+	group, who := one(w.rand, w.groups), one(w.rand, w.subjects[:len(w.subjects)-1])
+	w.members[group][who] = !w.members[group][who]
+	if w.members[group][who] {
+		w.updates = append(w.updates, authz.Update{Op: authz.Touch, Tuple: memberOf(group, who)})
 	} else {
-		l.updates = append(l.updates, deleted(memberOf(group, who)))
+		w.updates = append(w.updates, deleted(memberOf(group, who)))
 	}
-	l.commit(false)
+	w.commit(false)
 }
 
-func (l *randomWorld) updateBindings() {
-	b := l.someBinding()
-	isExisting := l.rand.IntN(2) == 0
+func (w *randomWorld) updateBindings() {
+	b := w.someBinding()
+	isExisting := w.rand.IntN(2) == 0
 	if isExisting {
-		b = one(l.rand, l.sorted())
+		b = one(w.rand, w.sorted())
 	}
-	b.ExpiresAt = l.someExpiry()
-	delta := BindingDelta{Remove: isExisting && l.rand.IntN(2) == 0, Binding: b.Binding}
-	if b.Subject == l.superuser {
+	b.ExpiresAt = w.someExpiry()
+	delta := BindingDelta{Remove: isExisting && w.rand.IntN(2) == 0, Binding: b.Binding}
+	if b.Subject == w.superuser {
 		return
 	}
-	_, err := l.UpdateBindings(l.t.Context(), l.as(l.superuser), b.Resource, []BindingDelta{delta})
+	_, err := w.UpdateBindings(w.t.Context(), w.as(w.superuser), b.Resource, []BindingDelta{delta})
 	switch {
-	case l.isRejected(err):
+	case w.isRejected(err):
 	case delta.Remove:
-		l.revoke(b)
+		w.revoke(b)
 	default:
-		l.bind(b)
+		w.bind(b)
 	}
 }
 
 // setBindings writes back most bindings of a resource as a client of Yandex Cloud's API does, without
 // expiries. It adds a new binding, or one that has expired.
-func (l *randomWorld) setBindings() {
-	added := l.someBinding()
-	if len(l.expired) > 0 && l.rand.IntN(2) == 0 {
-		added = one(l.rand, slices.SortedFunc(maps.Keys(l.expired), compareBindingsAt))
+func (w *randomWorld) setBindings() {
+	added := w.someBinding()
+	if len(w.expired) > 0 && w.rand.IntN(2) == 0 {
+		added = one(w.rand, slices.SortedFunc(maps.Keys(w.expired), compareBindingsAt))
 	}
 	wanted := []Binding{added.Binding}
-	for _, b := range l.sorted() {
-		if b.Resource == added.Resource && (b.Subject == l.superuser || l.rand.IntN(4) != 0) {
+	for _, b := range w.sorted() {
+		if b.Resource == added.Resource && (b.Subject == w.superuser || w.rand.IntN(4) != 0) {
 			wanted = append(wanted, b.key())
 		}
 	}
-	_, err := l.SetBindings(l.t.Context(), l.as(l.superuser), added.Resource, wanted)
-	if !l.isRejected(err) {
-		l.replace(added.Resource, wanted, l.clock.Load())
+	_, err := w.SetBindings(w.t.Context(), w.as(w.superuser), added.Resource, wanted)
+	if !w.isRejected(err) {
+		w.replace(added.Resource, wanted, w.clock.Load())
 	}
 }
 
 // isRejected reports whether err is a rejection that random roles and subjects can cause. Other errors fail
 // the test.
-func (l *randomWorld) isRejected(err error) bool {
-	l.t.Helper()
+func (w *randomWorld) isRejected(err error) bool {
+	w.t.Helper()
 	expected := []string{"", "INVALID_FIELD/role_not_grantable", "REFERENCE_NOT_FOUND/role", "REFERENCE_NOT_FOUND/subject", "LAST_OWNER", "PERMISSION_DENIED",
 		"INVALID_FIELD"}
 	if !slices.Contains(expected, reason(err)) {
-		l.t.Fatal(err)
+		w.t.Fatal(err)
 	}
 	return err != nil
 }
 
-func (l *randomWorld) sorted() []BindingAt {
+func (w *randomWorld) sorted() []BindingAt {
 	var out []BindingAt
-	for b := range l.bindings {
+	for b := range w.bindings {
 		out = append(out, b)
 	}
 	slices.SortFunc(out, compareBindingsAt)
@@ -326,12 +326,12 @@ func compareBindingsAt(a, b BindingAt) int {
 }
 
 // randomCheck returns the arguments of a random check. Half of the checks are based on existing bindings.
-func (l *randomWorld) randomCheck() (who Subject, name string, on Resource) {
-	who, name, on = one(l.rand, l.subjects), one(l.rand, l.names), one(l.rand, l.resources)
-	if b := one(l.rand, l.sorted()); l.rand.IntN(2) == 0 {
+func (w *randomWorld) randomCheck() (who Subject, name string, on Resource) {
+	who, name, on = one(w.rand, w.subjects), one(w.rand, w.names), one(w.rand, w.resources)
+	if b := one(w.rand, w.sorted()); w.rand.IntN(2) == 0 {
 		name = b.RoleID
-		if r, ok := l.catalog.Role(name); ok && len(r.Permissions) > 0 && l.rand.IntN(2) == 0 {
-			name = one(l.rand, r.Permissions)
+		if r, ok := w.catalog.Role(name); ok && len(r.Permissions) > 0 && w.rand.IntN(2) == 0 {
+			name = one(w.rand, r.Permissions)
 		}
 		if b.Subject.Type != GroupSubject && b.Subject.Type != System {
 			who = b.Subject
@@ -341,114 +341,114 @@ func (l *randomWorld) randomCheck() (who Subject, name string, on Resource) {
 }
 
 // verifyCheck compares the decision for one random check with the oracle.
-func (l *randomWorld) verifyCheck() (allowed bool) {
-	l.t.Helper()
-	who, name, on := l.randomCheck()
-	r := AuthorizeRequest{Permission: name, Path: []Resource{on}, Explain: l.rand.IntN(4) == 0, Consistency: latest}
-	if who == (Subject{}) || l.rand.IntN(2) == 0 {
+func (w *randomWorld) verifyCheck() (allowed bool) {
+	w.t.Helper()
+	who, name, on := w.randomCheck()
+	r := AuthorizeRequest{Permission: name, Path: []Resource{on}, Explain: w.rand.IntN(4) == 0, Consistency: latest}
+	if who == (Subject{}) || w.rand.IntN(2) == 0 {
 		r.Subject = who
 	} else {
-		r.Token = l.as(who).Token
+		r.Token = w.as(who).Token
 	}
-	for up := l.parents[on]; up != (Resource{}) && l.rand.IntN(2) == 0; up = l.parents[up] {
+	for up := w.parents[on]; up != (Resource{}) && w.rand.IntN(2) == 0; up = w.parents[up] {
 		r.Path = append(r.Path, up)
 	}
-	if l.rand.IntN(3) == 0 {
+	if w.rand.IntN(3) == 0 {
 		r.Path = append([]Resource{{"compute.snapshot", "x"}}, r.Path...)
 	}
-	want := l.grantingBindings(who, name, on)
-	got, err := l.Authorize(l.t.Context(), &r)
+	want := w.grantingBindings(who, name, on)
+	got, err := w.Authorize(w.t.Context(), &r)
 	if err != nil {
-		l.t.Fatal(err)
+		w.t.Fatal(err)
 	}
 	if got.Allowed != (len(want) > 0) {
-		l.t.Fatalf("%v %s %v: allowed %v, bindings that should allow %v", who, name, r.Path, got.Allowed, want)
+		w.t.Fatalf("%v %s %v: allowed %v, bindings that should allow %v", who, name, r.Path, got.Allowed, want)
 	}
 	if (got.Binding != nil && !slices.Contains(want, *got.Binding)) || (r.Explain && got.Allowed && got.Binding == nil) {
-		l.t.Fatalf("%v %s %v: by %v, should be one of %v", who, name, r.Path, got.Binding, want)
+		w.t.Fatalf("%v %s %v: by %v, should be one of %v", who, name, r.Path, got.Binding, want)
 	}
 	return got.Allowed
 }
 
 // verifyExplanation compares complete lists with the oracle.
-func (l *randomWorld) verifyExplanation() {
-	l.t.Helper()
-	who, name, on := one(l.rand, l.subjects[:len(l.subjects)-1]), one(l.rand, l.names), one(l.rand, l.resources)
-	why, err := l.ExplainAccess(l.t.Context(), l.as(who), who, name, on)
+func (w *randomWorld) verifyExplanation() {
+	w.t.Helper()
+	who, name, on := one(w.rand, w.subjects[:len(w.subjects)-1]), one(w.rand, w.names), one(w.rand, w.resources)
+	why, err := w.ExplainAccess(w.t.Context(), w.as(who), who, name, on)
 	if err != nil {
-		l.t.Fatal(err)
+		w.t.Fatal(err)
 	}
-	got, want := why.Bindings, l.grantingBindings(who, name, on)
+	got, want := why.Bindings, w.grantingBindings(who, name, on)
 	slices.SortFunc(got, compareBindingsAt)
 	slices.SortFunc(want, compareBindingsAt)
 	if diff := gocmp.Diff(want, got); diff != "" {
-		l.t.Fatalf("%v %s %v: %s", who, name, on, diff)
+		w.t.Fatalf("%v %s %v: %s", who, name, on, diff)
 	}
-	listed, _, err := l.AllowedSubjects(l.t.Context(), l.as(l.superuser), name, on, Page{Size: MaxPage})
+	listed, _, err := w.AllowedSubjects(w.t.Context(), w.as(w.superuser), name, on, Page{Size: MaxPage})
 	if err != nil {
-		l.t.Fatal(err)
+		w.t.Fatal(err)
 	}
-	for _, g := range l.grantees {
+	for _, g := range w.grantees {
 		should := false
-		for b := range l.bindings {
-			reached := b.Subject == g || (b.Subject.Type == GroupSubject && l.members[b.Subject.ID][g])
-			should = should || (reached && l.isAtOrBelow(on, b.Resource) && l.gives(b.RoleID, name))
+		for b := range w.bindings {
+			reached := b.Subject == g || (b.Subject.Type == GroupSubject && w.members[b.Subject.ID][g])
+			should = should || (reached && w.isAtOrBelow(on, b.Resource) && w.gives(b.RoleID, name))
 		}
 		if slices.ContainsFunc(listed, func(n NamedSubject) bool { return n.Subject == g }) != should {
-			l.t.Fatalf("who has %s on %v: %v listed %v, should be %v", name, on, g, !should, should)
+			w.t.Fatalf("who has %s on %v: %v listed %v, should be %v", name, on, g, !should, should)
 		}
 	}
 }
 
 // verifyList compares all pages of a random list of allowed resources with the oracle.
-func (l *randomWorld) verifyList() {
-	l.t.Helper()
-	who, name, on := l.randomCheck()
+func (w *randomWorld) verifyList() {
+	w.t.Helper()
+	who, name, on := w.randomCheck()
 	q := AllowedQuery{Subject: cmp.Or(who, Subject{System, AllUsers}), Permission: name, Kind: on.Kind, Within: on}
-	for l.parents[q.Within] != (Resource{}) && l.rand.IntN(8) != 0 {
-		q.Within = l.parents[q.Within]
+	for w.parents[q.Within] != (Resource{}) && w.rand.IntN(8) != 0 {
+		q.Within = w.parents[q.Within]
 	}
-	want := slices.DeleteFunc(l.ofKind(q.Kind), func(r Resource) bool {
-		return !l.isAtOrBelow(r, q.Within) || len(l.grantingBindings(who, name, r)) == 0
+	want := slices.DeleteFunc(w.ofKind(q.Kind), func(r Resource) bool {
+		return !w.isAtOrBelow(r, q.Within) || len(w.grantingBindings(who, name, r)) == 0
 	})
-	got := allAllowed(l.t, l.Service, l.as(l.superuser), q, 1+l.rand.Int64N(3))
+	got := allAllowed(w.t, w.Service, w.as(w.superuser), q, 1+w.rand.Int64N(3))
 	if diff := gocmp.Diff(sortedTexts(want), got); diff != "" {
-		l.t.Fatalf("%+v (-want +got):\n%s", q, diff)
+		w.t.Fatalf("%+v (-want +got):\n%s", q, diff)
 	}
-	l.seen["listed"] += len(got)
+	w.seen["listed"] += len(got)
 }
 
 // verifySuggestedRoles checks that each suggested role would allow a denied request, and that no role that can be
 // granted there is smaller than the first.
-func (l *randomWorld) verifySuggestedRoles() {
-	l.t.Helper()
-	who, name, on := l.randomCheck()
-	why, err := l.ExplainAccess(l.t.Context(), l.as(l.superuser), cmp.Or(who, Subject{System, AllUsers}), name, on)
+func (w *randomWorld) verifySuggestedRoles() {
+	w.t.Helper()
+	who, name, on := w.randomCheck()
+	why, err := w.ExplainAccess(w.t.Context(), w.as(w.superuser), cmp.Or(who, Subject{System, AllUsers}), name, on)
 	if err != nil {
-		l.t.Fatal(err)
+		w.t.Fatal(err)
 	}
 	var sizes []int
-	for _, r := range l.catalog.Roles() {
+	for _, r := range w.catalog.Roles() {
 		fits := r.Kinds == nil || slices.ContainsFunc(why.Path, func(p Resource) bool { return slices.Contains(r.Kinds, p.Kind) })
-		if fits && !(r.Owner && who == Subject{}) && l.gives(r.ID, name) {
+		if fits && !(r.Owner && who == Subject{}) && w.gives(r.ID, name) {
 			sizes = append(sizes, len(r.Permissions))
 		}
 	}
-	for id, permissions := range l.custom {
-		if l.isAtOrBelow(on, Resource{OrganizationKind, "o0"}) && l.gives(id, name) {
+	for id, permissions := range w.custom {
+		if w.isAtOrBelow(on, Resource{OrganizationKind, "o0"}) && w.gives(id, name) {
 			sizes = append(sizes, len(permissions))
 		}
 	}
-	wantsRoles := len(l.grantingBindings(who, name, on)) == 0 && len(sizes) > 0
+	wantsRoles := len(w.grantingBindings(who, name, on)) == 0 && len(sizes) > 0
 	if wantsRoles != (len(why.SuggestedRoles) > 0) {
-		l.t.Fatalf("%v %s %v: got %d suggested roles, want some: %v", who, name, on, len(why.SuggestedRoles), wantsRoles)
+		w.t.Fatalf("%v %s %v: got %d suggested roles, want some: %v", who, name, on, len(why.SuggestedRoles), wantsRoles)
 	}
 	for i, s := range why.SuggestedRoles {
-		if !l.gives(s.Role.ID, name) || !l.isAtOrBelow(on, s.On) || (i == 0 && len(l.permissionsOf(s.Role.ID)) != slices.Min(sizes)) {
-			l.t.Fatalf("%v %s %v: got the role %s on %s at position %d, want one that allows it; the smallest has %d permissions",
+		if !w.gives(s.Role.ID, name) || !w.isAtOrBelow(on, s.On) || (i == 0 && len(w.permissionsOf(s.Role.ID)) != slices.Min(sizes)) {
+			w.t.Fatalf("%v %s %v: got the role %s on %s at position %d, want one that allows it; the smallest has %d permissions",
 				who, name, on, s.Role.ID, s.On, i, slices.Min(sizes))
 		}
-		l.seen["suggested"]++
+		w.seen["suggested"]++
 	}
 }
 

@@ -35,11 +35,11 @@ func (w *sampleOrg) setRole(id string, permissions ...string) {
 	w.rejected(err, "")
 }
 
-func (w *fixture) latestView() *authz.ReservedView {
-	w.t.Helper()
-	v, err := w.view(w.t.Context(), latest)
+func (f *fixture) latestView() *authz.ReservedView {
+	f.t.Helper()
+	v, err := f.view(f.t.Context(), latest)
 	if err != nil {
-		w.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	return v
 }

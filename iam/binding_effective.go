@@ -48,18 +48,18 @@ func membershipOf(v *authz.ReservedView, identities []tuple.Subject) membership 
 	return m
 }
 
-// membershipsOf returns a filter for t's group membership tuples.
-func membershipsOf(t tuple.Subject) tuple.Filter {
-	return tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: t.Type, SubjectID: t.ID, SubjectRelation: relationFilter(t)}
+// membershipsOf returns a filter for subject's group membership tuples.
+func membershipsOf(subject tuple.Subject) tuple.Filter {
+	return tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: subject.Type, SubjectID: subject.ID, SubjectRelation: relationFilter(subject)}
 }
 
-// relationFilter returns the tuple.Filter.SubjectRelation value that matches only t's relation. t.Relation
+// relationFilter returns the tuple.Filter.SubjectRelation value that matches only subject's relation. subject.Relation
 // cannot be used directly, because an empty string in a filter matches every relation.
-func relationFilter(t tuple.Subject) string {
-	if t.Relation == "" {
+func relationFilter(subject tuple.Subject) string {
+	if subject.Relation == "" {
 		return tuple.NonUserset
 	}
-	return t.Relation
+	return subject.Relation
 }
 
 // effectiveBindings yields the bindings that m's identities have on each element of path, in order. The path

@@ -60,83 +60,83 @@ func newFixtureWith(t testing.TB, strict bool, options authz.Options, cache chec
 	return p
 }
 
-func (p *fixture) put(key string, v any) {
-	p.records = append(p.records, authz.RecordUpdate{Key: key, Value: encode(v)})
+func (f *fixture) put(key string, v any) {
+	f.records = append(f.records, authz.RecordUpdate{Key: key, Value: encode(v)})
 }
 
-func (p *fixture) below(r, parent Resource) {
-	p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: r.parentTuple(parent)})
+func (f *fixture) below(r, parent Resource) {
+	f.updates = append(f.updates, authz.Update{Op: authz.Touch, Tuple: r.parentTuple(parent)})
 }
 
-func (p *fixture) grant(role string, who Subject, on Resource) {
+func (f *fixture) grant(role string, who Subject, on Resource) {
 	for _, t := range storedWith(BindingAt{on, Binding{RoleID: role, Subject: who}}.tuple()) {
-		p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: t})
+		f.updates = append(f.updates, authz.Update{Op: authz.Touch, Tuple: t})
 	}
 }
 
 // commit writes everything added since the last call.
-func (p *fixture) commit(schema bool) {
-	p.t.Helper()
-	v, err := p.tenant.View(p.t.Context(), authz.Consistency{Mode: authz.Latest})
+func (f *fixture) commit(schema bool) {
+	f.t.Helper()
+	v, err := f.tenant.View(f.t.Context(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
-		p.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	w := authz.ReservedWrite{At: &v, Updates: p.updates, Records: p.records, WriteSchema: schema}
-	if _, err := p.tenant.Commit(p.t.Context(), authz.Caller{Name: "test"}, w); err != nil {
-		p.t.Fatal(err)
+	w := authz.ReservedWrite{At: &v, Updates: f.updates, Records: f.records, WriteSchema: schema}
+	if _, err := f.tenant.Commit(f.t.Context(), authz.Caller{Name: "test"}, w); err != nil {
+		f.t.Fatal(err)
 	}
-	p.updates, p.records = nil, nil
+	f.updates, f.records = nil, nil
 }
 
-func (p *fixture) addOrganization(id string) Resource {
-	p.put(organizationKey(id), Organization{ID: id, About: About{Name: id}})
+func (f *fixture) addOrganization(id string) Resource {
+	f.put(organizationKey(id), Organization{ID: id, About: About{Name: id}})
 	return Resource{OrganizationKind, id}
 }
 
-func (p *fixture) addCloud(id string, in Resource) Resource {
+func (f *fixture) addCloud(id string, in Resource) Resource {
 	r := Resource{CloudKind, id}
-	p.put(cloudKey(id), Cloud{ID: id, OrganizationID: in.ID, About: About{Name: id}})
-	p.below(r, in)
+	f.put(cloudKey(id), Cloud{ID: id, OrganizationID: in.ID, About: About{Name: id}})
+	f.below(r, in)
 	return r
 }
 
-func (p *fixture) addFolder(id string, in Resource) Resource {
+func (f *fixture) addFolder(id string, in Resource) Resource {
 	r := Resource{FolderKind, id}
-	p.put(folderKey(id), Folder{ID: id, CloudID: in.ID, About: About{Name: id}})
-	p.below(r, in)
+	f.put(folderKey(id), Folder{ID: id, CloudID: in.ID, About: About{Name: id}})
+	f.below(r, in)
 	return r
 }
 
-func (p *fixture) addAccount(id string, in Resource) Subject {
-	p.put(accountKey(id), Account{ID: id, FolderID: in.ID, About: About{Name: id}})
-	p.below(Resource{ServiceAccountKind, id}, in)
+func (f *fixture) addAccount(id string, in Resource) Subject {
+	f.put(accountKey(id), Account{ID: id, FolderID: in.ID, About: About{Name: id}})
+	f.below(Resource{ServiceAccountKind, id}, in)
 	return Subject{ServiceAccount, id}
 }
 
-func (p *fixture) addUser(u User) Subject {
-	p.put(userKey(u.ID), u)
+func (f *fixture) addUser(u User) Subject {
+	f.put(userKey(u.ID), u)
 	return u.Subject()
 }
 
-func (p *fixture) addGroup(id string, in Resource, members ...Subject) Subject {
-	p.put(groupKey(id), Group{ID: id, OrganizationID: in.ID, About: About{Name: id}})
-	p.below(Resource{GroupKind, id}, in)
+func (f *fixture) addGroup(id string, in Resource, members ...Subject) Subject {
+	f.put(groupKey(id), Group{ID: id, OrganizationID: in.ID, About: About{Name: id}})
+	f.below(Resource{GroupKind, id}, in)
 	for _, m := range members {
-		p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: memberOf(id, m)})
+		f.updates = append(f.updates, authz.Update{Op: authz.Touch, Tuple: memberOf(id, m)})
 	}
 	return Subject{GroupSubject, id}
 }
 
 // as returns a Call that is authenticated as the given subject.
-func (p *fixture) as(who Subject) *Call {
-	p.t.Helper()
-	v, err := p.view(p.t.Context(), authz.Consistency{Mode: authz.Latest})
+func (f *fixture) as(who Subject) *Call {
+	f.t.Helper()
+	v, err := f.view(f.t.Context(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
-		p.t.Fatal(err)
+		f.t.Fatal(err)
 	}
-	ring, err := p.keyring(v)
+	ring, err := f.keyring(v)
 	if err != nil {
-		p.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 	now := v.Time / 1e9
 	return &Call{Token: ring.current.Sign(&credential.Claims{

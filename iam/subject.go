@@ -94,9 +94,9 @@ func (s Subject) tuple() tuple.Subject {
 }
 
 // subjectOf converts the subject of a stored tuple back to a Subject.
-func subjectOf(t tuple.Subject) Subject {
-	if t.Type == groupType {
-		return Subject{GroupSubject, t.ID}
+func subjectOf(subject tuple.Subject) Subject {
+	if subject.Type == groupType {
+		return Subject{GroupSubject, subject.ID}
 	}
-	return Subject{SubjectType(strings.TrimPrefix(t.Type, "iam.")), t.ID}
+	return Subject{SubjectType(strings.TrimPrefix(subject.Type, "iam.")), subject.ID}
 }

@@ -83,33 +83,33 @@ func newFaultyNodes(t *testing.T, count int) []*faultyNode {
 }
 
 // adjust adds a change of the node's Raft configuration.
-func (p *faultyNode) adjust(change func(*cluster.Config)) *faultyNode {
-	first := p.config.changeCluster
-	p.config.changeCluster = func(c *cluster.Config) {
+func (n *faultyNode) adjust(change func(*cluster.Config)) *faultyNode {
+	first := n.config.changeCluster
+	n.config.changeCluster = func(c *cluster.Config) {
 		first(c)
 		change(c)
 	}
-	return p
+	return n
 }
 
 // start starts the node, and does not wait for it.
-func (p *faultyNode) start(t *testing.T) {
+func (n *faultyNode) start(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
-		s, err := Open(ctx, p.config)
+		s, err := Open(ctx, n.config)
 		if err == nil {
 			<-ctx.Done()
 			_ = s.Close() // an unhealthy node may fail to close
 		} else if ctx.Err() == nil {
-			t.Errorf("start %s: %v", p.config.NodeID, err)
+			t.Errorf("start %s: %v", n.config.NodeID, err)
 		}
 	})
-	p.stop = func() {
+	n.stop = func() {
 		cancel()
 		wg.Wait()
 	}
-	t.Cleanup(p.stop)
+	t.Cleanup(n.stop)
 }
 
 // startAll starts the nodes, and waits until they are ready.
@@ -156,20 +156,20 @@ func fetch(method, url, body string) (text string, ok bool) {
 	return string(data), err == nil && reply.StatusCode == http.StatusOK
 }
 
-func (p *faultyNode) admin(path string) string {
-	text, _ := fetch(http.MethodGet, p.config.Telemetry.AdminAddr+path, "")
+func (n *faultyNode) admin(path string) string {
+	text, _ := fetch(http.MethodGet, n.config.Telemetry.AdminAddr+path, "")
 	return text
 }
 
-func (p *faultyNode) call(method, body string) (text string, ok bool) {
-	return fetch(http.MethodPost, p.config.Addr+"/pemba.v1."+method, body)
+func (n *faultyNode) call(method, body string) (text string, ok bool) {
+	return fetch(http.MethodPost, n.config.Addr+"/pemba.v1."+method, body)
 }
 
 // must retries a call until it succeeds.
-func (p *faultyNode) must(t *testing.T, method, body string) {
+func (n *faultyNode) must(t *testing.T, method, body string) {
 	t.Helper()
 	harness.Eventually(t, method+" succeeds", func() bool {
-		_, ok := p.call(method, body)
+		_, ok := n.call(method, body)
 		return ok
 	})
 }
@@ -187,11 +187,11 @@ func grants(prefix string, count int) string {
 }
 
 // problems returns the distinct problems in the node's status, as the labels of their alerts.
-func (p *faultyNode) problems() []string {
+func (n *faultyNode) problems() []string {
 	var status struct {
 		Problems []struct{ Cause, Severity, NodeID string }
 	}
-	text, _ := p.call("ClusterService/GetStatus", `{"include_nodes":true}`)
+	text, _ := n.call("ClusterService/GetStatus", `{"include_nodes":true}`)
 	_ = json.Unmarshal([]byte(text), &status) // on error, the caller retries
 	found := map[string]bool{}
 	for _, p := range status.Problems {
@@ -519,8 +519,8 @@ func TestProblems_HealthyClusterHasNoneAfterARollingRestart(t *testing.T) {
 }
 
 // lists reports whether the node's status has a problem with this cause and severity.
-func (p *faultyNode) lists(cause commitlog.Cause, severity commitlog.Severity) bool {
-	return strings.Contains(fmt.Sprint(p.problems()), fmt.Sprintf("cause=%q,severity=%q", cause, severity))
+func (n *faultyNode) lists(cause commitlog.Cause, severity commitlog.Severity) bool {
+	return strings.Contains(fmt.Sprint(n.problems()), fmt.Sprintf("cause=%q,severity=%q", cause, severity))
 }
 
 func TestProblems_BackupsThatNeverSucceedBecomeCritical(t *testing.T) {

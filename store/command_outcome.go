@@ -148,10 +148,10 @@ type WriteCounts struct {
 	Unchanged int
 }
 
-// Add adds m to n.
-func (n *WriteCounts) Add(m WriteCounts) {
-	n.Created += m.Created
-	n.Changed += m.Changed
-	n.Deleted += m.Deleted
-	n.Unchanged += m.Unchanged
+// Add adds other to c.
+func (c *WriteCounts) Add(other WriteCounts) {
+	c.Created += other.Created
+	c.Changed += other.Changed
+	c.Deleted += other.Deleted
+	c.Unchanged += other.Unchanged
 }

@@ -190,7 +190,7 @@ func (s *server) evaluate(ctx context.Context, store string, items []*pb.Evaluat
 
 // newResponse converts the result of a check to a response. AuthZEN has only true and false, so an
 // error or a conditional decision becomes false, with the reason in the response's context.
-func newResponse(a authz.Result, err error) *pb.EvaluationResponse {
+func newResponse(result authz.Result, err error) *pb.EvaluationResponse {
 	switch {
 	case isDenial(err):
 		return &pb.EvaluationResponse{}
@@ -200,14 +200,14 @@ func newResponse(a authz.Result, err error) *pb.EvaluationResponse {
 			"status":  structpb.NewNumberValue(float64(openfga.HTTPStatus(e))),
 			"message": structpb.NewStringValue(e.Error()),
 		}}))
-	case a.Decision == authz.Conditional:
+	case result.Decision == authz.Conditional:
 		names := &structpb.ListValue{}
-		for _, name := range a.Missing {
+		for _, name := range result.Missing {
 			names.Values = append(names.Values, structpb.NewStringValue(name))
 		}
 		return deniedWith("missing_context", structpb.NewListValue(names))
 	}
-	return &pb.EvaluationResponse{Decision: a.Decision == authz.Allowed}
+	return &pb.EvaluationResponse{Decision: result.Decision == authz.Allowed}
 }
 
 // deniedWith returns a denial whose context has one field.

@@ -79,14 +79,14 @@ func withAndWithoutTLS(t *testing.T, c Config, prepare func(*Server), test func(
 }
 
 // connect opens a connection that offers these protocols in ALPN.
-func (s *fixture) connect(t *testing.T, protocols ...string) net.Conn {
+func (f *fixture) connect(t *testing.T, protocols ...string) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", s.addr)
+	c, err := net.Dial("tcp", f.addr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if s.tls != nil {
-		config := s.tls.Clone()
+	if f.tls != nil {
+		config := f.tls.Clone()
 		config.NextProtos = protocols
 		c = tls.Client(c, config)
 	}

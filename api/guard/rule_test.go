@@ -77,16 +77,16 @@ var protocols = map[string]func(*testing.T, *fixture, request) string{
 }
 
 // post sends an HTTP request. It returns the reason or the message of the error, or "" if there is none.
-func post(t *testing.T, s *fixture, path string, body []byte, headers map[string]string) string {
+func post(t *testing.T, f *fixture, path string, body []byte, headers map[string]string) string {
 	t.Helper()
-	sent, err := http.NewRequest("POST", s.url+path, bytes.NewReader(body))
+	sent, err := http.NewRequest("POST", f.url+path, bytes.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, value := range headers {
 		sent.Header.Set(name, value)
 	}
-	got, err := s.http.Do(sent)
+	got, err := f.http.Do(sent)
 	if err != nil {
 		return err.Error()
 	}

@@ -264,13 +264,13 @@ func decisionOf(allowed bool) pembav1.Decision {
 	return pembav1.Decision_DECISION_DENIED
 }
 
-func pbCaller(c *core.Principal) *pb.Caller {
+func pbCaller(p *core.Principal) *pb.Caller {
 	return &pb.Caller{
-		Subject:      pbSubject(c.Subject),
-		Impersonator: pbSubject(c.Impersonator),
-		KeyId:        c.KeyID,
-		TokenId:      c.TokenID,
-		ExpireTime:   protoTime(c.ExpiresAt * int64(time.Second)),
-		SessionName:  c.SessionName,
+		Subject:      pbSubject(p.Subject),
+		Impersonator: pbSubject(p.Impersonator),
+		KeyId:        p.KeyID,
+		TokenId:      p.TokenID,
+		ExpireTime:   protoTime(p.ExpiresAt * int64(time.Second)),
+		SessionName:  p.SessionName,
 	}
 }

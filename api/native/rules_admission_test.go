@@ -108,9 +108,9 @@ type keyring struct {
 	revoked atomic.Bool
 }
 
-func (r *keyring) admit(key string) (string, bool) {
-	r.used.Store(key, true)
-	return "app", !r.revoked.Load()
+func (k *keyring) admit(key string) (string, bool) {
+	k.used.Store(key, true)
+	return "app", !k.revoked.Load()
 }
 
 // A stream must end when its API key is revoked. The test enumerates the streaming methods, so that it

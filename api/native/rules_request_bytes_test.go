@@ -43,32 +43,32 @@ type blocker struct{ blocked, release chan struct{} }
 
 func newBlocker() *blocker { return &blocker{make(chan struct{}), make(chan struct{})} }
 
-func (k *blocker) service(name string, kind guard.Kind) guard.Service {
+func (b *blocker) service(name string, kind guard.Kind) guard.Service {
 	return guard.Service{Rules: guard.Rules{"Keep": {Kind: kind}}, Desc: &grpc.ServiceDesc{
 		ServiceName: name, HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{{MethodName: "Keep", Handler: func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 			if err := decode(&emptypb.Empty{}); err != nil {
 				return nil, err
 			}
-			k.blocked <- struct{}{}
-			<-k.release
+			b.blocked <- struct{}{}
+			<-b.release
 			return &emptypb.Empty{}, nil
 		}}},
 	}}
 }
 
 // take occupies n bytes of the server's budget for requests, until the returned function is called.
-func (k *blocker) take(t *testing.T, conn *grpc.ClientConn, name string, n int) (give func()) {
+func (b *blocker) take(t *testing.T, conn *grpc.ClientConn, name string, n int) (give func()) {
 	const requests = 2
 	done := make(chan error, requests)
 	for range requests {
 		go func() {
 			done <- conn.Invoke(deadline(t), "/"+name+"/Keep", wrapperspb.Bytes(make([]byte, n/requests)), &emptypb.Empty{})
 		}()
-		<-k.blocked
+		<-b.blocked
 	}
 	return func() {
-		close(k.release)
+		close(b.release)
 		for range requests {
 			if err := <-done; err != nil {
 				t.Error(err)

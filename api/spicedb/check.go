@@ -83,15 +83,15 @@ func (s *permissionServer) checkWithTrace(ctx context.Context, tenantName string
 	return reply, nil
 }
 
-func newCheckResponse(a *authz.Result, token string) *v1.CheckPermissionResponse {
+func newCheckResponse(result *authz.Result, token string) *v1.CheckPermissionResponse {
 	reply := &v1.CheckPermissionResponse{
 		CheckedAt:         &v1.ZedToken{Token: token},
-		Permissionship:    permissionships[a.Decision],
-		PartialCaveatInfo: partialInfo(a.Decision, a.Missing),
+		Permissionship:    permissionships[result.Decision],
+		PartialCaveatInfo: partialInfo(result.Decision, result.Missing),
 	}
 	// Until is math.MaxInt64 if the decision does not expire.
-	if a.Until != math.MaxInt64 {
-		reply.OptionalExpiresAt = timestamppb.New(unixnano.Time(a.Until))
+	if result.Until != math.MaxInt64 {
+		reply.OptionalExpiresAt = timestamppb.New(unixnano.Time(result.Until))
 	}
 	return reply
 }

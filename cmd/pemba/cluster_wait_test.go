@@ -18,8 +18,8 @@ type statusServer struct {
 	reply *pb.GetStatusResponse
 }
 
-func (n statusServer) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
-	return n.reply, nil
+func (s statusServer) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
+	return s.reply, nil
 }
 
 // A node that is cut off sees no leader and no other member. An operator who believed that node might
@@ -99,10 +99,10 @@ type recoveringServer struct {
 	queries int
 }
 
-func (a *recoveringServer) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
+func (s *recoveringServer) GetStatus(context.Context, *pb.GetStatusRequest) (*pb.GetStatusResponse, error) {
 	r := healthyStatus()
-	a.queries--
-	if a.queries >= 0 {
+	s.queries--
+	if s.queries >= 0 {
 		r.Problems = []*pb.Problem{{Cause: "catching_up", NodeId: "n2", BlocksRestarts: true}}
 	}
 	return r, nil

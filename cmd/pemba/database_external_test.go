@@ -22,9 +22,9 @@ func expect(t *testing.T, wantStatus int, wantText string, args ...string) strin
 	return strings.TrimSpace(out)
 }
 
-func (s testNode) expect(t *testing.T, wantStatus int, wantText string, args ...string) string {
+func (n testNode) expect(t *testing.T, wantStatus int, wantText string, args ...string) string {
 	t.Helper()
-	return expect(t, wantStatus, wantText, append(args, "--addr", s.addr, "--timeout", "1m")...)
+	return expect(t, wantStatus, wantText, append(args, "--addr", n.addr, "--timeout", "1m")...)
 }
 
 func TestDatabaseExternal_StatusMetricsAndRejections(t *testing.T) {

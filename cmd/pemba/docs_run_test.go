@@ -58,13 +58,13 @@ func runAll(t *testing.T, commands []docCommand, addr string) []string {
 
 // inScript returns the shell code for the command with index i. If the command ends with "&", the script
 // waits until it has printed as many lines as the page shows.
-func (s docCommand) inScript(i int) string {
-	command, inBackground := strings.CutSuffix(s.command, "&")
-	if !inBackground || len(s.prints) == 0 {
-		return s.command
+func (c docCommand) inScript(i int) string {
+	command, inBackground := strings.CutSuffix(c.command, "&")
+	if !inBackground || len(c.prints) == 0 {
+		return c.command
 	}
 	out := fmt.Sprintf("%d.out", i)
-	return fmt.Sprintf(": >%s; { %s; } >%[1]s 2>%[1]s.log & until [ $(wc -l <%[1]s) -ge %[3]d ]; do sleep 0.02; done; cat %[1]s", out, command, len(s.prints))
+	return fmt.Sprintf(": >%s; { %s; } >%[1]s 2>%[1]s.log & until [ $(wc -l <%[1]s) -ge %[3]d ]; do sleep 0.02; done; cat %[1]s", out, command, len(c.prints))
 }
 
 // shell runs a script and returns what it prints.

@@ -101,12 +101,12 @@ func indented(line string) (blanks, rest string) {
 }
 
 // add adds the next line of a block, which continues the command or is a line of its output.
-func (s *docCommand) add(line string) {
-	isWithinJSON := strings.Count(s.command, "'")%2 == 1 && strings.Contains(s.command, "'{")
-	if isWithinJSON || strings.HasSuffix(s.command, `\`) {
-		s.command += "\n" + line
+func (c *docCommand) add(line string) {
+	isWithinJSON := strings.Count(c.command, "'")%2 == 1 && strings.Contains(c.command, "'{")
+	if isWithinJSON || strings.HasSuffix(c.command, `\`) {
+		c.command += "\n" + line
 	} else {
-		s.prints = append(s.prints, line)
+		c.prints = append(c.prints, line)
 	}
 }
 

@@ -61,15 +61,15 @@ func startServeWith(t *testing.T, flags ...string) testNode {
 }
 
 // client runs a client command against the server, and returns its exit status and its output.
-func (s testNode) client(args ...string) (status int, output string) {
-	status, out, err := pemba("", append([]string{"cluster", "status", "--addr", s.addr, "--timeout", "1m"}, args...)...)
+func (n testNode) client(args ...string) (status int, output string) {
+	status, out, err := pemba("", append([]string{"cluster", "status", "--addr", n.addr, "--timeout", "1m"}, args...)...)
 	return status, out + err
 }
 
 // get requests a path from the server's admin port.
-func (s testNode) get(t *testing.T, path string) (int, string) {
+func (n testNode) get(t *testing.T, path string) (int, string) {
 	t.Helper()
-	reply, err := http.Get("http://" + s.admin + path)
+	reply, err := http.Get("http://" + n.admin + path)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,22 +22,22 @@ func manifestAt(cluster string, revision uint64) Manifest {
 }
 
 // put writes the archive of m, changed by change unless that is nil, and returns its name.
-func (s archiveDir) put(m Manifest, change func([]byte) []byte) string {
-	s.t.Helper()
+func (d archiveDir) put(m Manifest, change func([]byte) []byte) string {
+	d.t.Helper()
 	var b bytes.Buffer
 	w, err := NewWriter(&b, m)
 	if err == nil {
 		_, err = w.Write(make([]byte, 200<<10)) // more than is read with the manifest
 	}
 	if err != nil || w.Close() != nil {
-		s.t.Fatal(err)
+		d.t.Fatal(err)
 	}
 	data := b.Bytes()
 	if change != nil {
 		data = change(data)
 	}
-	if err := os.WriteFile(filepath.Join(s.dir, m.Name()), data, 0o600); err != nil {
-		s.t.Fatal(err)
+	if err := os.WriteFile(filepath.Join(d.dir, m.Name()), data, 0o600); err != nil {
+		d.t.Fatal(err)
 	}
 	return m.Name()
 }

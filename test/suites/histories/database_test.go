@@ -98,113 +98,113 @@ var databaseFaults = []struct {
 }
 
 // injectEach injects every fault once, unless ctx ends first.
-func (m *databaseNemesis) injectEach(ctx context.Context) {
-	for _, i := range m.rand.Perm(len(databaseFaults)) {
-		if !wait.Sleep(ctx, m.faultInterval()) {
+func (n *databaseNemesis) injectEach(ctx context.Context) {
+	for _, i := range n.rand.Perm(len(databaseFaults)) {
+		if !wait.Sleep(ctx, n.faultInterval()) {
 			return
 		}
-		m.logf("database: %s", databaseFaults[i].name)
-		databaseFaults[i].inject(m, ctx)
+		n.logf("database: %s", databaseFaults[i].name)
+		databaseFaults[i].inject(n, ctx)
 	}
 }
 
-func (m *databaseNemesis) anyProxy() *pgtest.Proxy { return m.proxies[m.rand.IntN(len(m.proxies))] }
+func (n *databaseNemesis) anyProxy() *pgtest.Proxy { return n.proxies[n.rand.IntN(len(n.proxies))] }
 
 // cutCommits interrupts register writes. It drops a write, drops its response, or lets it commit after its
 // node has given up.
-func (m *databaseNemesis) cutCommits(ctx context.Context) {
+func (n *databaseNemesis) cutCommits(ctx context.Context) {
 	for range 9 {
 		limited, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
-		caught := m.anyProxy().Intercept(limited, "register")
+		caught := n.anyProxy().Intercept(limited, "register")
 		select {
 		case r := <-caught:
-			m.cutCommit(ctx, r)
+			n.cutCommit(ctx, r)
 		case <-limited.Done():
 		}
 		cancel()
 	}
-	for _, proxy := range m.proxies {
+	for _, proxy := range n.proxies {
 		proxy.Cut()
 	}
 }
 
-func (m *databaseNemesis) cutCommit(ctx context.Context, r *pgtest.Request) {
-	switch m.rand.IntN(3) {
+func (n *databaseNemesis) cutCommit(ctx context.Context, r *pgtest.Request) {
+	switch n.rand.IntN(3) {
 	case 0:
 		r.Disconnect()
 	case 1:
 		loseResponse(r)
 	case 2:
 		r.Disconnect()
-		wait.Sleep(ctx, m.randomDuration(0, 200))
+		wait.Sleep(ctx, n.randomDuration(0, 200))
 		r.Deliver()
 	}
 }
 
-func (m *databaseNemesis) silence(ctx context.Context) {
-	proxy := m.anyProxy()
+func (n *databaseNemesis) silence(ctx context.Context) {
+	proxy := n.anyProxy()
 	proxy.Block()
-	m.hold(ctx)
+	n.hold(ctx)
 	proxy.Unblock()
 	// In a long run, the node must sometimes notice by itself that its connections are dead.
-	if m.rapid || m.rand.IntN(2) == 0 {
+	if n.rapid || n.rand.IntN(2) == 0 {
 		proxy.Cut()
 	}
 }
 
-func (m *databaseNemesis) pausePrimary(ctx context.Context) {
-	m.group.Primary.Pause(m.t)
-	m.hold(ctx)
-	m.group.Primary.Resume(m.t)
+func (n *databaseNemesis) pausePrimary(ctx context.Context) {
+	n.group.Primary.Pause(n.t)
+	n.hold(ctx)
+	n.group.Primary.Resume(n.t)
 }
 
 // cancelWaitsOf keeps canceling the replication waits on a server that has no standbys, for a while. The
 // commits then appear to succeed.
-func (m *databaseNemesis) cancelWaitsOf(ctx context.Context, server *pgtest.Server) {
-	for range 3 + m.rand.IntN(8) {
-		server.CancelWaits(m.t)
-		wait.Sleep(ctx, m.randomDuration(0, 60))
+func (n *databaseNemesis) cancelWaitsOf(ctx context.Context, server *pgtest.Server) {
+	for range 3 + n.rand.IntN(8) {
+		server.CancelWaits(n.t)
+		wait.Sleep(ctx, n.randomDuration(0, 60))
 	}
 }
 
-func (m *databaseNemesis) cancelWaitsAndAttach(ctx context.Context) {
-	m.group.Detach(m.t)
-	m.cancelWaitsOf(ctx, m.group.Primary)
-	m.group.Attach(m.t)
+func (n *databaseNemesis) cancelWaitsAndAttach(ctx context.Context) {
+	n.group.Detach(n.t)
+	n.cancelWaitsOf(ctx, n.group.Primary)
+	n.group.Attach(n.t)
 }
 
 // crashPrimary restarts the primary while commits are waiting for a standby. After the restart, these commits
 // are visible although no standby has them. Half of the time, a failover then loses them.
-func (m *databaseNemesis) crashPrimary(ctx context.Context) {
-	m.group.Detach(m.t)
-	wait.Sleep(ctx, m.randomDuration(50, 200))
-	m.group.Primary.Restart(m.t)
-	m.hold(ctx)
-	if m.rand.IntN(2) == 0 {
-		m.replaceDeadPrimary(ctx)
+func (n *databaseNemesis) crashPrimary(ctx context.Context) {
+	n.group.Detach(n.t)
+	wait.Sleep(ctx, n.randomDuration(50, 200))
+	n.group.Primary.Restart(n.t)
+	n.hold(ctx)
+	if n.rand.IntN(2) == 0 {
+		n.replaceDeadPrimary(ctx)
 		return
 	}
-	m.group.Attach(m.t)
+	n.group.Attach(n.t)
 }
 
-func (m *databaseNemesis) replaceDeadPrimary(context.Context) {
-	m.group.Primary.Kill(m.t)
-	old := m.group.Failover(m.t)
-	m.redirect(m.group.Primary)
-	m.group.Rejoin(m.t, old)
+func (n *databaseNemesis) replaceDeadPrimary(context.Context) {
+	n.group.Primary.Kill(n.t)
+	old := n.group.Failover(n.t)
+	n.redirect(n.group.Primary)
+	n.group.Rejoin(n.t, old)
 }
 
 // replaceRunningPrimary switches the nodes to a new primary one by one, while the old primary keeps serving
 // the remaining nodes.
-func (m *databaseNemesis) replaceRunningPrimary(ctx context.Context) {
-	old := m.group.Failover(m.t)
-	for _, i := range m.rand.Perm(len(m.proxies)) {
-		m.cancelWaitsOf(ctx, old)
-		m.proxies[i].Redirect(m.group.Primary.Addr())
+func (n *databaseNemesis) replaceRunningPrimary(ctx context.Context) {
+	old := n.group.Failover(n.t)
+	for _, i := range n.rand.Perm(len(n.proxies)) {
+		n.cancelWaitsOf(ctx, old)
+		n.proxies[i].Redirect(n.group.Primary.Addr())
 		// Without a cut, the node must notice by itself that its connections lead to the wrong server.
-		if m.rand.IntN(2) == 0 {
-			m.proxies[i].Cut()
+		if n.rand.IntN(2) == 0 {
+			n.proxies[i].Cut()
 		}
 	}
-	m.group.Rejoin(m.t, old)
+	n.group.Rejoin(n.t, old)
 }

@@ -76,8 +76,8 @@ func compareFile(t *testing.T, path, text string) {
 // happens every few hundred reads.
 type yieldCounter int
 
-func (p *yieldCounter) Pause(ctx context.Context) error   { *p++; return ctx.Err() }
-func (p *yieldCounter) Acquire(ctx context.Context) error { *p++; return ctx.Err() }
+func (c *yieldCounter) Pause(ctx context.Context) error   { *c++; return ctx.Err() }
+func (c *yieldCounter) Acquire(ctx context.Context) error { *c++; return ctx.Err() }
 
 // To explain a denial, Explain tests whether an expired tuple of the subject would have allowed
 // access. That work must be bounded, because there can be many such tuples and each test can be slow.
