@@ -35,11 +35,11 @@ import (
 
 // TestAccessControl calls every RPC of the server as four different callers: without credentials,
 // with a server API key, with the IAM token of an account without roles, and with an administrator's
-// token that was obtained by impersonation. It compares the outcomes with testdata/accesscontrol.txt.
+// token that was obtained by impersonation. It compares the outcomes with testdata/access-control.txt.
 // A new RPC fails the test until it has a row in that file. Run the test with -rewrite to add the
 // row, and then review it.
 func TestAccessControl(t *testing.T) {
-	datadriven.RunTest(t, "testdata/accesscontrol.txt", func(t *testing.T, d *datadriven.TestData) string {
+	datadriven.RunTest(t, "testdata/access-control.txt", func(t *testing.T, d *datadriven.TestData) string {
 		if d.Cmd != "rpcs" {
 			t.Fatalf("unknown command %q", d.Cmd)
 		}

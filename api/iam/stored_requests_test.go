@@ -48,9 +48,9 @@ func TestStoredRequests_KeepTheirWireFormat(t *testing.T) {
 		}
 	}
 	slices.Sort(got)
-	want := slices.Collect(strings.Lines(harness.ReadFile(t, "testdata/storedrequests.txt")))
+	want := slices.Collect(strings.Lines(harness.ReadFile(t, "testdata/stored-requests.txt")))
 	if diff := cmp.Diff(want, got); diff != "" {
-		t.Errorf("stored audit events must stay readable: update testdata/storedrequests.txt only to add a message or a field, "+
+		t.Errorf("stored audit events must stay readable: update testdata/stored-requests.txt only to add a message or a field, "+
 			"or to reserve a number (-want +got):\n%s\nall requests:\n%s", diff, strings.Join(got, ""))
 	}
 }

@@ -74,7 +74,7 @@ func TestDocs_FlagsAndVariablesExist(t *testing.T) {
 	})
 	files := append(clusterPages(), "../../docs/operate/postgresql.md",
 		"../../deploy/helm/pemba/templates/_pod.tpl", "../../deploy/helm/pemba/templates/syncs.yaml",
-		"../../deploy/helm/pemba/templates/rolloutcheck.yaml", "../../deploy/compose/compose.yaml",
+		"../../deploy/helm/pemba/templates/rollout-check.yaml", "../../deploy/compose/compose.yaml",
 		"../../deploy/helm/pemba/templates/edges.yaml", "../../deploy/kubernetes/sidecar.yaml")
 	for _, page := range files {
 		text, err := os.ReadFile(page)

@@ -49,14 +49,14 @@ expect 1 count '- pemba-edge-a.authz.svc.cluster.local'
 expect 1 count 'usages: \[digital signature, server auth\]'
 
 # Each kind of pod gets only its own annotations.
-annotations=podAnnotations.for=statefulsets,edges.a.podAnnotations.for=edges,syncs.a.podAnnotations.for=syncs,rolloutCheck.podAnnotations.for=rolloutcheck
-for name in statefulsets edges syncs rolloutcheck; do
+annotations=podAnnotations.for=statefulsets,edges.a.podAnnotations.for=edges,syncs.a.podAnnotations.for=syncs,rolloutCheck.podAnnotations.for=rollout-check
+for name in statefulsets edges syncs rollout-check; do
 	render "$EDGE,$SYNC,$annotations" $name
-	expect "for: $name" grep -oE 'for: \w+' <<<"$manifests"
+	expect "for: $name" grep -oE 'for: [a-z-]+' <<<"$manifests"
 done
 
 # Without the hook, the chart still records its state, so that the hook can be turned on later.
-render rolloutCheck.enabled=false rolloutcheck
+render rolloutCheck.enabled=false rollout-check
 expect "kind: ConfigMap" grep ^kind: <<<"$manifests"
 
 # With a database, nothing of Raft remains.

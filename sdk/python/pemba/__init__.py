@@ -9,7 +9,7 @@ from ._model import (
     Explanation, Filter, ListPage, ListResult, Object, ObjectQuery, PermissionQuery, Result, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
 )
 from ._removal import DeleteObjectResult, KeptTuple
-from ._rowfilter import RowFilter, Within
+from ._row_filter import RowFilter, Within
 from .reasons import Reason
 
 __all__ = [

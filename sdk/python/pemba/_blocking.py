@@ -13,7 +13,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from ._client import AsyncClient
 from ._headers import Headers
 from ._model import UNSET
-from ._rowfilter import RowFilter
+from ._row_filter import RowFilter
 from ._urllib3 import BlockingIO
 
 P = ParamSpec("P")

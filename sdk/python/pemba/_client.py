@@ -23,7 +23,7 @@ from ._model import (
     Filter, ListPage, ListResult, Object, ObjectQuery, PermissionQuery, Revision, Subject, SubjectQuery, Tuple, WriteResult, is_valid_id,
 )
 from ._removal import DeleteObjectResult, decode_removal
-from ._rowfilter import Request, RowFilter, Within, encode_within
+from ._row_filter import Request, RowFilter, Within, encode_within
 from ._tokens import WriteTokens
 from ._transport import Call, Key, RetryMode, Transport
 

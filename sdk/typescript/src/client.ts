@@ -12,7 +12,7 @@ import type {
   BatchCheckResponse, Check, CheckResult, Consistency, Filter, ObjectQuery, PermissionQuery, Result, ReviewQuery, SubjectQuery, Tuple,
 } from "./model.js";
 import type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
-import { encodeWithin, RowFilter, type RowFilterOptions } from "./rowfilter.js";
+import { encodeWithin, RowFilter, type RowFilterOptions } from "./row-filter.js";
 import { WriteTokens } from "./tokens.js";
 import { Transport, type Call, type Key } from "./transport.js";
 import type * as wire from "./wire.js";

@@ -16,7 +16,7 @@ export type {
 export type { CallOptions, QueryOptions, ReadOptions } from "./options.js";
 export type { Reason } from "./reasons.js";
 export type { DeleteObjectResult, KeptTuple } from "./removal.js";
-export type { FoldFunctions, RowFilter, RowFilterOptions, Within } from "./rowfilter.js";
+export type { FoldFunctions, RowFilter, RowFilterOptions, Within } from "./row-filter.js";
 export type { Dialect } from "./sql.js";
 export type { Key } from "./transport.js";
 export type { wire };
