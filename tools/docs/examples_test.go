@@ -13,7 +13,7 @@ func TestExamples_MustMatchTheAPI(t *testing.T) {
 		{"missing", "", check + " is stable"},
 		{"missing for a client stream", "", "pemba.v1.TupleService/Import is stable"},
 		{"calls another method", strings.Replace(valid, check+" -d", "pemba.v1.PermissionService/Explain -d", 1), check + " is stable"},
-		{"unknown", valid + "\n== pemba.v1.PermissionService/Guess\n", "Guess is not a public"},
+		{"unknown", valid + "\n== example.v1.PermissionService/Guess\n", "Guess is not a public"},
 		{"repeated", valid + "\n== pemba.v1\n", "pemba.v1 has two sections"},
 	} {
 		if _, err := parseExamples(c.text, api); err == nil || !strings.Contains(err.Error(), c.want) {

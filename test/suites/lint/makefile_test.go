@@ -96,15 +96,14 @@ func TestToolchain_IsTheSameEverywhere(t *testing.T) {
 		}
 	}
 	sources(t, check)
-	// sources skips these directories.
-	for _, pattern := range []string{"tools/*/go.*", ".github/workflows/*"} {
-		files, err := fs.Glob(os.DirFS(root), pattern)
-		if len(files) == 0 {
-			t.Fatalf("no file matches %s: %v", pattern, err)
-		}
-		for _, file := range files {
-			check(file)
-		}
+
+	// sources skips hidden directories.
+	workflows, err := fs.Glob(os.DirFS(root), ".github/workflows/*")
+	if len(workflows) == 0 {
+		t.Fatalf("found no workflows: %v", err)
+	}
+	for _, file := range workflows {
+		check(file)
 	}
 }
 

@@ -69,7 +69,7 @@ func sources(t *testing.T, visit func(path string)) {
 		rel, _ := filepath.Rel(root, path)
 		rel = filepath.ToSlash(rel)
 		hidden := strings.HasPrefix(d.Name(), ".") && rel != "." && rel != ".ci"
-		skipped := slices.Contains([]string{"bin", "dist", "tools"}, rel) || slices.Contains([]string{"testdata", "node_modules", "pemba-data"}, d.Name())
+		skipped := slices.Contains([]string{"bin", "dist"}, rel) || slices.Contains([]string{"testdata", "node_modules", "pemba-data"}, d.Name())
 		if d.IsDir() && (hidden || skipped) {
 			return filepath.SkipDir
 		}
@@ -86,7 +86,7 @@ func sources(t *testing.T, visit func(path string)) {
 // parsedFiles caches the result of goFiles. The tests of this package do not run in parallel.
 var parsedFiles []goFile
 
-// goFiles returns the parsed Go files of the product, except for generated files.
+// goFiles returns the parsed Go files of the product. It skips generated files and the build tools.
 func goFiles(t *testing.T) []goFile {
 	t.Helper()
 	if parsedFiles != nil {
@@ -95,7 +95,7 @@ func goFiles(t *testing.T) []goFile {
 	var files []goFile
 	fset := token.NewFileSet()
 	sources(t, func(path string) {
-		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") || within(path, otherModules) {
+		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") || within(path, otherModules) || strings.HasPrefix(path, "tools/") {
 			return
 		}
 		parsed, err := parser.ParseFile(fset, filepath.Join(root, path), nil, parser.ParseComments)
