@@ -23,7 +23,7 @@ type AllowedQuery struct {
 // granting roles to allUsers.
 const maxSearchedGrants = 5000
 
-// AllowedResources lists the stored resources that match query, in no particular order. Callers may list their
+// AllowedResources lists the stored resources that match the query, in no particular order. Callers may list their
 // own access. For another subject, they need the listAccessBindings permission for query.Kind on query.Within.
 //
 // The set of candidate resources is fixed when the first page is read, but access is checked again for each

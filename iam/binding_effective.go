@@ -48,12 +48,12 @@ func membershipOf(v *authz.ReservedView, identities []tuple.Subject) membership 
 	return m
 }
 
-// membershipsOf returns a filter for subject's group membership tuples.
+// membershipsOf returns a filter for the subject's group membership tuples.
 func membershipsOf(subject tuple.Subject) tuple.Filter {
 	return tuple.Filter{Type: groupType, Relation: memberRelation, SubjectType: subject.Type, SubjectID: subject.ID, SubjectRelation: relationFilter(subject)}
 }
 
-// relationFilter returns the tuple.Filter.SubjectRelation value that matches only subject's relation. subject.Relation
+// relationFilter returns the tuple.Filter.SubjectRelation value that matches only the subject's relation. subject.Relation
 // cannot be used directly, because an empty string in a filter matches every relation.
 func relationFilter(subject tuple.Subject) string {
 	if subject.Relation == "" {

@@ -28,7 +28,7 @@ func (s *Service) Move(ctx context.Context, call *Call, r Resource, folderID str
 	return s.change(ctx, call, "MoveResource", "Move resource", func(c *change) error { return c.move(r, Resource{FolderKind, folderID}) })
 }
 
-// move collects the writes that move resource to the destination folder. It cannot create a cycle or deepen the
+// move collects the writes that move a resource to the destination folder. It cannot create a cycle or deepen the
 // tree, because a folder is never below a registered resource.
 func (c *change) move(resource, to Resource) error {
 	kind, err := c.authorizeRegistration(resource)

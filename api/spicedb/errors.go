@@ -145,7 +145,7 @@ func statusOf(e *authz.Error) error {
 // maxErrorText limits the length of an error message, in bytes.
 const maxErrorText = 1200
 
-// refine returns the most specific SpiceDB code and reason for failure. It also fills in the metadata entries that
+// refine returns the most specific SpiceDB code and reason for a failure. It also fills in the metadata entries that
 // SpiceDB's clients expect for that reason.
 func refine(failure *authz.Error, metadata map[string]string) errorMapping {
 	switch {

@@ -70,7 +70,7 @@ type base struct {
 	classOf []int
 }
 
-// newBase computes the classes of catalog's roles and permissions.
+// newBase computes the classes of the catalog's roles and permissions.
 func newBase(catalog *Catalog) (*base, error) {
 	result := &base{classOf: make([]int, len(catalog.permissions))}
 	class := map[string]int{}

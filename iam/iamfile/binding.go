@@ -124,7 +124,7 @@ func (p *planner) isOwnerRole(r GrantedRole) bool {
 	return ok && known.Owner
 }
 
-// changeBindings returns the steps that make node's access bindings match its declaration. The steps grant the
+// changeBindings returns the steps that make the node's access bindings match its declaration. The steps grant the
 // declared bindings. For roles that are marked as authoritative, they also revoke undeclared bindings.
 //
 // If a binding is declared without an expiry, an existing binding keeps its expiry. If the declared expiry

@@ -99,7 +99,7 @@ func (e *exporter) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.No
 	return orNil(out)
 }
 
-// declaration returns the YAML mapping that declares node and everything below it.
+// declaration returns the YAML mapping that declares a node and everything below it.
 func (e *exporter) declaration(ctx context.Context, node *Node) *yaml.Node {
 	out := mapping()
 	for _, f := range node.Kind.Fields {

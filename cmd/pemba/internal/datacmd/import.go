@@ -217,7 +217,7 @@ func readTupleFile(ctx context.Context, name string, data *io.SectionReader) (*i
 	return &importInput{name: name, digest: digest.Sum(nil), tuples: cli.FileLines(ctx, data, nameInErrors), isExport: cli.IsExport(data)}, nil
 }
 
-// importTuples imports the schema and the tuples of in, and prints the result.
+// importTuples imports the schema and the tuples of the input, and prints the result.
 func importTuples(ctx context.Context, env *cli.Env, servers *cli.Servers, cmd *cobra.Command, options *importOptions, input *importInput) error {
 	// Create the progress line only after planning, so that the planning time does not lower the displayed
 	// rate.

@@ -119,7 +119,7 @@ func (o OpenFGA) Stores(ctx context.Context) (ids []string, err error) {
 	return ids, err
 }
 
-// openFGARequest builds the request for query. It returns the last element of the URL path and the request body.
+// openFGARequest builds the request for a query. It returns the last element of the URL path and the request body.
 func openFGARequest(query Query) (method string, request proto.Message, err error) {
 	context, err := contextMessage(query.Context)
 	if err != nil {
