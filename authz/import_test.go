@@ -157,9 +157,9 @@ type slowPending struct {
 	due <-chan time.Time
 }
 
-func (n slowCommitter) Submit(ctx context.Context, c store.Command) (commitlog.Pending, error) {
-	p, err := n.Node.Submit(ctx, c)
-	return slowPending{p, time.After(n.delay)}, err
+func (s slowCommitter) Submit(ctx context.Context, c store.Command) (commitlog.Pending, error) {
+	p, err := s.Node.Submit(ctx, c)
+	return slowPending{p, time.After(s.delay)}, err
 }
 
 func (p slowPending) Wait(ctx context.Context) (store.Outcome, error) {

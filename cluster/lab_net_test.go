@@ -297,17 +297,17 @@ type networkTransport struct {
 	inbox chan raft.RPC
 }
 
-func (w networkTransport) Consumer() <-chan raft.RPC { return w.inbox }
+func (t networkTransport) Consumer() <-chan raft.RPC { return t.inbox }
 
-func (w networkTransport) dial(target raft.ServerAddress) (*labConn, error) {
-	c, err := w.lab.dial(labPath{string(w.LocalAddr()), string(target), raftTraffic})
+func (t networkTransport) dial(target raft.ServerAddress) (*labConn, error) {
+	c, err := t.lab.dial(labPath{string(t.LocalAddr()), string(target), raftTraffic})
 	if err != nil {
 		return nil, err
 	}
-	if c.client != w.InmemTransport {
+	if c.client != t.InmemTransport {
 		return nil, errProcessExited
 	}
-	return c, w.handshake(target)
+	return c, t.handshake(target)
 }
 
 // exchange sends a Raft request of size bytes, and returns the response.
@@ -378,27 +378,27 @@ func sizeOfAppend(args *raft.AppendEntriesRequest) int {
 	return size
 }
 
-func (w networkTransport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	return requestOverNetwork(w, to, *args, resp, sizeOfAppend(args))
+func (t networkTransport) AppendEntries(_ raft.ServerID, to raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	return requestOverNetwork(t, to, *args, resp, sizeOfAppend(args))
 }
 
-func (w networkTransport) RequestVote(_ raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return requestOverNetwork(w, to, *args, resp, smallMessage)
+func (t networkTransport) RequestVote(_ raft.ServerID, to raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	return requestOverNetwork(t, to, *args, resp, smallMessage)
 }
 
-func (w networkTransport) RequestPreVote(_ raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return requestOverNetwork(w, to, *args, resp, smallMessage)
+func (t networkTransport) RequestPreVote(_ raft.ServerID, to raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return requestOverNetwork(t, to, *args, resp, smallMessage)
 }
 
-func (w networkTransport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	return requestOverNetwork(w, to, *args, resp, smallMessage)
+func (t networkTransport) TimeoutNow(_ raft.ServerID, to raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	return requestOverNetwork(t, to, *args, resp, smallMessage)
 }
 
-func (w networkTransport) AppendEntriesPipeline(_ raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
+func (t networkTransport) AppendEntriesPipeline(_ raft.ServerID, to raft.ServerAddress) (raft.AppendPipeline, error) {
 	if harness.UnderRace {
 		return nil, raft.ErrPipelineReplicationNotSupported // See labTransport.
 	}
-	c, err := w.dial(to)
+	c, err := t.dial(to)
 	if err != nil {
 		return nil, err
 	}

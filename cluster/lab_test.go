@@ -216,27 +216,27 @@ type labTransport struct {
 	lab *lab
 }
 
-func (w labTransport) InstallSnapshot(
+func (t labTransport) InstallSnapshot(
 	id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
-	if err := w.handshake(target); err != nil {
+	if err := t.handshake(target); err != nil {
 		return err
 	}
-	if before := w.lab.beforeInstall.Load(); before != nil {
+	if before := t.lab.beforeInstall.Load(); before != nil {
 		(*before)()
 	}
-	return w.InmemTransport.InstallSnapshot(id, target, args, resp, data)
+	return t.InmemTransport.InstallSnapshot(id, target, args, resp, data)
 }
 
 // TimeoutNow blocks while hang is in effect.
-func (w labTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	w.lab.mu.Lock()
-	hangs := w.lab.hangs[string(w.LocalAddr())]
-	w.lab.mu.Unlock()
+func (t labTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	t.lab.mu.Lock()
+	hangs := t.lab.hangs[string(t.LocalAddr())]
+	t.lab.mu.Unlock()
 	if hangs != nil {
 		<-hangs
 	}
-	return w.InmemTransport.TimeoutNow(id, target, args, resp)
+	return t.InmemTransport.TimeoutNow(id, target, args, resp)
 }
 
 // hang makes the leadership transfers of node id wait for their target until release is called.
@@ -255,10 +255,10 @@ func (l *lab) hang(id string) (release func()) {
 }
 
 // handshake rejects nodes of another cluster or recovery epoch, as the real node port does.
-func (w labTransport) handshake(target raft.ServerAddress) error {
-	w.lab.mu.Lock()
-	from, to := w.lab.services[string(w.LocalAddr())], w.lab.services[string(target)]
-	w.lab.mu.Unlock()
+func (t labTransport) handshake(target raft.ServerAddress) error {
+	t.lab.mu.Lock()
+	from, to := t.lab.services[string(t.LocalAddr())], t.lab.services[string(target)]
+	t.lab.mu.Unlock()
 	if from == nil || to == nil {
 		return nil
 	}
@@ -268,41 +268,41 @@ func (w labTransport) handshake(target raft.ServerAddress) error {
 	return nil
 }
 
-func (w labTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if err := w.handshake(target); err != nil {
+func (t labTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if err := t.handshake(target); err != nil {
 		return err
 	}
-	w.lab.mu.Lock()
-	delay := w.lab.delays[string(target)]
-	w.lab.mu.Unlock()
+	t.lab.mu.Lock()
+	delay := t.lab.delays[string(target)]
+	t.lab.mu.Unlock()
 	if delay > 0 {
 		<-time.After(delay)
 	}
-	return w.InmemTransport.AppendEntries(id, target, args, resp)
+	return t.InmemTransport.AppendEntries(id, target, args, resp)
 }
 
-func (w labTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if err := w.handshake(target); err != nil {
+func (t labTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if err := t.handshake(target); err != nil {
 		return err
 	}
-	return w.InmemTransport.RequestVote(id, target, args, resp)
+	return t.InmemTransport.RequestVote(id, target, args, resp)
 }
 
-func (w labTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := w.handshake(target); err != nil {
+func (t labTransport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := t.handshake(target); err != nil {
 		return err
 	}
-	return w.InmemTransport.RequestPreVote(id, target, args, resp)
+	return t.InmemTransport.RequestPreVote(id, target, args, resp)
 }
 
-func (w labTransport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	if err := w.handshake(target); err != nil {
+func (t labTransport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+	if err := t.handshake(target); err != nil {
 		return nil, err
 	}
 	if harness.UnderRace {
 		return nil, raft.ErrPipelineReplicationNotSupported
 	}
-	return w.InmemTransport.AppendEntriesPipeline(id, target)
+	return t.InmemTransport.AppendEntriesPipeline(id, target)
 }
 
 // start starts a node on its disk at cfg.AdvertiseAddr.

@@ -23,15 +23,15 @@ type transferFault struct {
 }
 
 // InstallSnapshot streams a snapshot through two pipes, which have the timeouts of real connections.
-func (w networkTransport) InstallSnapshot(
+func (t networkTransport) InstallSnapshot(
 	_ raft.ServerID, to raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
-	c, err := w.dial(to)
+	c, err := t.dial(to)
 	if err != nil {
 		return err
 	}
 
-	sender := w.lab.running(string(args.ID))
+	sender := t.lab.running(string(args.ID))
 	if sender == nil {
 		return errProcessExited
 	}

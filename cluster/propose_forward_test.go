@@ -195,24 +195,24 @@ type ledger struct {
 	newest   uint64 // highest acknowledged revision; guarded by mu
 }
 
-func (g *ledger) note(i int, rev uint64, err error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.outcomes[i] = err
-	g.newest = max(g.newest, rev)
+func (l *ledger) note(i int, rev uint64, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.outcomes[i] = err
+	l.newest = max(l.newest, rev)
 }
 
-func (g *ledger) acknowledged() uint64 {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.newest
+func (l *ledger) acknowledged() uint64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.newest
 }
 
 // work writes and reads on n until ctx ends, and checks each read index.
-func (g *ledger) work(ctx context.Context, t *testing.T, n *Node, base int) {
+func (l *ledger) work(ctx context.Context, t *testing.T, n *Node, base int) {
 	for i := base; ctx.Err() == nil; i++ {
 		if i%4 == 3 {
-			want := g.acknowledged()
+			want := l.acknowledged()
 			limited, cancel := context.WithTimeout(ctx, 3*time.Second)
 			if rev, err := n.ReadIndex(limited); err == nil && rev < want {
 				t.Errorf("read index %d on %s, acknowledged before: %d", rev, n.cfg.NodeID, want)
@@ -226,7 +226,7 @@ func (g *ledger) work(ctx context.Context, t *testing.T, n *Node, base int) {
 		if err == nil {
 			err = out.Err()
 		}
-		g.note(i, out.Revision, err)
+		l.note(i, out.Revision, err)
 		if err != nil && errors.Is(err, ErrNotProposed) == errors.Is(err, ErrUnknownOutcome) {
 			t.Errorf("write %d: neither or both: %v", i, err)
 		}
@@ -235,7 +235,7 @@ func (g *ledger) work(ctx context.Context, t *testing.T, n *Node, base int) {
 }
 
 // check compares the recorded results with the store.
-func (g *ledger) check(t *testing.T, n *Node) {
+func (l *ledger) check(t *testing.T, n *Node) {
 	t.Helper()
 	v, err := n.Store().View(DefaultTenant, 0)
 	if err != nil {
@@ -246,7 +246,7 @@ func (g *ledger) check(t *testing.T, n *Node) {
 		there[tu.Object.ID] = true
 	}
 	counts := [3]int{}
-	for i, fate := range g.outcomes {
+	for i, fate := range l.outcomes {
 		is := there[fmt.Sprint(i)]
 		switch {
 		case fate == nil:

@@ -54,31 +54,31 @@ func openThree(t *testing.T) *threeNodes {
 }
 
 // connect connects node i to the others.
-func (c *threeNodes) connect(i int) {
-	for j, w := range c.transports {
+func (tn *threeNodes) connect(i int) {
+	for j, w := range tn.transports {
 		if i != j {
-			w.Connect(c.transports[i].LocalAddr(), c.transports[i])
-			c.transports[i].Connect(w.LocalAddr(), w)
+			w.Connect(tn.transports[i].LocalAddr(), tn.transports[i])
+			tn.transports[i].Connect(w.LocalAddr(), w)
 		}
 	}
 }
 
 // cut disconnects node i from the others.
-func (c *threeNodes) cut(i int) {
-	c.transports[i].DisconnectAll()
-	for j, w := range c.transports {
+func (tn *threeNodes) cut(i int) {
+	tn.transports[i].DisconnectAll()
+	for j, w := range tn.transports {
 		if i != j {
-			w.Disconnect(c.transports[i].LocalAddr())
+			w.Disconnect(tn.transports[i].LocalAddr())
 		}
 	}
 }
 
 // leader waits for a ready, connected leader and returns its index. The parameter not is the index of a node
 // to ignore.
-func (c *threeNodes) leader(t *testing.T, not int) int {
+func (tn *threeNodes) leader(t *testing.T, not int) int {
 	t.Helper()
 	for range 100 {
-		for i, n := range c.nodes {
+		for i, n := range tn.nodes {
 			if _, err := n.ReadIndex(t.Context()); i != not && err == nil {
 				return i
 			}
@@ -90,18 +90,18 @@ func (c *threeNodes) leader(t *testing.T, not int) int {
 }
 
 // close checks that all members have the same state.
-func (c *threeNodes) close(t *testing.T) {
+func (tn *threeNodes) close(t *testing.T) {
 	t.Helper()
-	newest := c.nodes[c.leader(t, -1)].Store().Revision()
-	for i, n := range c.nodes {
+	newest := tn.nodes[tn.leader(t, -1)].Store().Revision()
+	for i, n := range tn.nodes {
 		if err := n.Wait(t.Context(), newest); err != nil {
 			t.Error(err)
 		}
-		if diff := cmp.Diff(stateOf(t, c.nodes[0]), stateOf(t, n)); diff != "" {
+		if diff := cmp.Diff(stateOf(t, tn.nodes[0]), stateOf(t, n)); diff != "" {
 			t.Errorf("n%d differs from n1: %s", i+1, diff)
 		}
 	}
-	for _, n := range c.nodes {
+	for _, n := range tn.nodes {
 		closed(t, n)
 	}
 	drain()

@@ -60,14 +60,14 @@ func newRoleWorld(seed uint64, roles, permissions int) *roleWorld {
 	return m
 }
 
-func (m *roleWorld) subject() string { return m.users[m.random.IntN(len(m.users))] }
+func (rw *roleWorld) subject() string { return rw.users[rw.random.IntN(len(rw.users))] }
 
-func (m *roleWorld) some(of, n int) []int { return m.random.Perm(of)[:n] }
+func (rw *roleWorld) some(of, n int) []int { return rw.random.Perm(of)[:n] }
 
 // permissions returns the names of the permissions in a stable order.
-func (m *roleWorld) permissions() []string {
+func (rw *roleWorld) permissions() []string {
 	var out []string
-	for i := range m.grants {
+	for i := range rw.grants {
 		out = append(out, i)
 	}
 	slices.Sort(out)
@@ -76,21 +76,21 @@ func (m *roleWorld) permissions() []string {
 
 // schema returns the catalog as a schema. As in large catalogs, every second permission is only an
 // alias of another.
-func (m *roleWorld) schema() string {
+func (rw *roleWorld) schema() string {
 	var b strings.Builder
 	b.WriteString("definition user {}\ndefinition bot {}\ndefinition group { relation member: user | bot | group#member }\n")
 	b.WriteString("definition iam.resource {\nrelation parent: iam.resource\n")
-	for i := range m.roles {
+	for i := range rw.roles {
 		fmt.Fprintf(&b, "relation r.x%d: user | bot | user:* | group#member\n", i)
 	}
-	for n, name := range m.permissions() {
+	for n, name := range rw.permissions() {
 		class := name
 		if n%2 == 0 {
 			class = "class." + strings.TrimPrefix(name, "svc.")
 			fmt.Fprintf(&b, "permission %s = %s\n", name, class)
 		}
 		fmt.Fprintf(&b, "permission %s = parent->%s", class, class)
-		for _, i := range m.grants[name] {
+		for _, i := range rw.grants[name] {
 			fmt.Fprintf(&b, " + r.x%d", i)
 		}
 		b.WriteString("\n")
@@ -99,17 +99,17 @@ func (m *roleWorld) schema() string {
 	return b.String()
 }
 
-func (m *roleWorld) tuples() string {
+func (rw *roleWorld) tuples() string {
 	var b strings.Builder
-	for child, parent := range m.parent {
+	for child, parent := range rw.parent {
 		fmt.Fprintf(&b, "iam.resource:%s#parent@iam.resource:%s\n", child, parent)
 	}
-	for group, members := range m.groups {
+	for group, members := range rw.groups {
 		for _, subject := range slices.Compact(slices.Sorted(slices.Values(members))) {
 			fmt.Fprintf(&b, "group:%s#member@%s\n", group, subject)
 		}
 	}
-	for key, subjects := range m.bound {
+	for key, subjects := range rw.bound {
 		resource, role, _ := strings.Cut(key, " ")
 		for _, subject := range subjects {
 			fmt.Fprintf(&b, "iam.resource:%s#r.x%s@%s\n", resource, role, subject)
@@ -120,11 +120,11 @@ func (m *roleWorld) tuples() string {
 
 // may is the reference implementation. It reports whether a role that has the permission is bound to the
 // subject or one of its groups, on the resource or one of its ancestors.
-func (m *roleWorld) may(subject, permission, resource string) bool {
-	for r := resource; r != ""; r = m.parent[r] {
-		for _, role := range m.grants[permission] {
-			for _, bound := range m.bound[fmt.Sprintf("%s %d", r, role)] {
-				if m.isIn(subject, bound) {
+func (rw *roleWorld) may(subject, permission, resource string) bool {
+	for r := resource; r != ""; r = rw.parent[r] {
+		for _, role := range rw.grants[permission] {
+			for _, bound := range rw.bound[fmt.Sprintf("%s %d", r, role)] {
+				if rw.isIn(subject, bound) {
 					return true
 				}
 			}
@@ -133,9 +133,9 @@ func (m *roleWorld) may(subject, permission, resource string) bool {
 	return false
 }
 
-func (m *roleWorld) isIn(subject, bound string) bool {
+func (rw *roleWorld) isIn(subject, bound string) bool {
 	group, isGroup := strings.CutSuffix(strings.TrimPrefix(bound, "group:"), "#member")
-	return subject == bound || (isGroup && slices.ContainsFunc(m.groups[group], func(member string) bool { return m.isIn(subject, member) }))
+	return subject == bound || (isGroup && slices.ContainsFunc(rw.groups[group], func(member string) bool { return rw.isIn(subject, member) }))
 }
 
 func TestRoles_AgreeWithTheirMeaning(t *testing.T) {
@@ -165,9 +165,9 @@ func TestRoles_AgreeWithTheirMeaning(t *testing.T) {
 
 // compare verifies that the search, the walk and Explain give the same decision. It forces the walk by
 // adding an irrelevant contextual tuple.
-func (m *roleWorld) compare(w *world, permission, resource, subject string) {
+func (rw *roleWorld) compare(w *world, permission, resource, subject string) {
 	w.t.Helper()
-	want := m.may(subject, permission, resource)
+	want := rw.may(subject, permission, resource)
 	q := w.query(fmt.Sprintf("iam.resource:%s#%s@%s", resource, permission, subject))
 	searched, err := w.runQuery(q)
 	if err != nil || (searched.Decision == Allowed) != want {
@@ -184,16 +184,16 @@ func (m *roleWorld) compare(w *world, permission, resource, subject string) {
 	}
 }
 
-func (m *roleWorld) compareLists(w *world, permission, resource, subject string) {
+func (rw *roleWorld) compareLists(w *world, permission, resource, subject string) {
 	w.t.Helper()
 	var resources, subjects []string
 	for i := range 40 {
-		if r := fmt.Sprint("r", i); m.may(subject, permission, r) {
+		if r := fmt.Sprint("r", i); rw.may(subject, permission, r) {
 			resources = append(resources, r)
 		}
 	}
-	for _, u := range m.users {
-		if id, isUser := strings.CutPrefix(u, "user:"); isUser && m.may(u, permission, resource) {
+	for _, u := range rw.users {
+		if id, isUser := strings.CutPrefix(u, "user:"); isUser && rw.may(u, permission, resource) {
 			subjects = append(subjects, id)
 		}
 	}

@@ -33,10 +33,10 @@ func sortedTexts(resources []Resource) (texts []string) {
 }
 
 // newDisks registers n disks in a folder.
-func (s *testIAM) newDisks(n int, in Resource) (disks []Resource) {
+func (ti *testIAM) newDisks(n int, in Resource) (disks []Resource) {
 	for i := range n {
 		disks = append(disks, Resource{"compute.disk", fmt.Sprint(in.ID, i)})
-		s.done(s.Register(s.t.Context(), s.owner, disks[i], in, RunsAs{}))
+		ti.done(ti.Register(ti.t.Context(), ti.owner, disks[i], in, RunsAs{}))
 	}
 	return disks
 }

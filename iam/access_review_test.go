@@ -6,11 +6,11 @@ import (
 )
 
 // exposures returns the descriptions of the exposed accounts, one on each line after the account's name.
-func (s *testIAM) exposures() string {
-	s.t.Helper()
-	findings, _, err := s.Review(s.t.Context(), s.owner, ReviewQuery{OrganizationID: s.OrganizationID})
+func (ti *testIAM) exposures() string {
+	ti.t.Helper()
+	findings, _, err := ti.Review(ti.t.Context(), ti.owner, ReviewQuery{OrganizationID: ti.OrganizationID})
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	var lines []string
 	for _, f := range findings {

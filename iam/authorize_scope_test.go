@@ -14,21 +14,21 @@ import (
 
 var checksShop = ScopeGrant{Names: []string{"check"}, Tenants: []string{"shop"}}
 
-func (s *testIAM) setScopes(who Subject, g ScopeGrant) *ScopesSet {
-	s.t.Helper()
-	set, err := s.SetAccountScopes(s.t.Context(), s.owner, who.ID, g)
+func (ti *testIAM) setScopes(who Subject, g ScopeGrant) *ScopesSet {
+	ti.t.Helper()
+	set, err := ti.SetAccountScopes(ti.t.Context(), ti.owner, who.ID, g)
 	if err != nil || !set.Complete {
-		s.t.Fatalf("got %+v, %v; want a complete list of credentials", set, err)
+		ti.t.Fatalf("got %+v, %v; want a complete list of credentials", set, err)
 	}
 	return set
 }
 
 // wantPrivileges fails the test unless TokenPrivileges rejects the call's token with the reason want. If want
 // is empty, the token must be accepted.
-func (s *testIAM) wantPrivileges(when string, call *Call, want string) {
-	s.t.Helper()
-	if _, _, err := s.TokenPrivileges(call.Token); reason(err) != want {
-		s.t.Errorf("%s: got %v, want the reason %q", when, err, want)
+func (ti *testIAM) wantPrivileges(when string, call *Call, want string) {
+	ti.t.Helper()
+	if _, _, err := ti.TokenPrivileges(call.Token); reason(err) != want {
+		ti.t.Errorf("%s: got %v, want the reason %q", when, err, want)
 	}
 }
 

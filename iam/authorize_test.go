@@ -12,10 +12,10 @@ import (
 var latest = authz.Consistency{Mode: authz.Latest}
 
 // authorizeResult calls Authorize and returns "yes", "no", or the reason of the error.
-func (w *sampleOrg) authorizeResult(r AuthorizeRequest) string {
-	w.t.Helper()
+func (o *sampleOrg) authorizeResult(r AuthorizeRequest) string {
+	o.t.Helper()
 	r.Consistency = latest
-	a, err := w.Authorize(w.t.Context(), &r)
+	a, err := o.Authorize(o.t.Context(), &r)
 	if err != nil {
 		return reason(err)
 	}

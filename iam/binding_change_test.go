@@ -52,9 +52,9 @@ func newSampleOrg(t testing.TB, strict bool) *sampleOrg {
 }
 
 // update applies deltas to the bindings of a resource, with by as the caller.
-func (w *sampleOrg) update(by Subject, on Resource, deltas ...BindingDelta) error {
-	w.t.Helper()
-	_, err := w.UpdateBindings(w.t.Context(), w.as(by), on, deltas)
+func (o *sampleOrg) update(by Subject, on Resource, deltas ...BindingDelta) error {
+	o.t.Helper()
+	_, err := o.UpdateBindings(o.t.Context(), o.as(by), on, deltas)
 	return err
 }
 
@@ -66,13 +66,13 @@ func minus(role string, who Subject) BindingDelta {
 }
 
 // can asks whether a subject has a permission or role on a resource.
-func (w *sampleOrg) can(who Subject, name string, on Resource) bool {
-	w.t.Helper()
-	a, err := w.Authorize(w.t.Context(), &AuthorizeRequest{
+func (o *sampleOrg) can(who Subject, name string, on Resource) bool {
+	o.t.Helper()
+	a, err := o.Authorize(o.t.Context(), &AuthorizeRequest{
 		Subject: who, Permission: name, Path: []Resource{on}, Consistency: authz.Consistency{Mode: authz.Latest},
 	})
 	if err != nil {
-		w.t.Fatal(err)
+		o.t.Fatal(err)
 	}
 	return a.Allowed
 }
@@ -89,10 +89,10 @@ func reason(err error) string {
 	return ""
 }
 
-func (w *sampleOrg) rejected(err error, want string) {
-	w.t.Helper()
+func (o *sampleOrg) rejected(err error, want string) {
+	o.t.Helper()
 	if got := reason(err); got != want {
-		w.t.Errorf("%v: reason %q, want %q", err, got, want)
+		o.t.Errorf("%v: reason %q, want %q", err, got, want)
 	}
 }
 

@@ -19,20 +19,20 @@ import (
 const startInstances = "compute.instances.start"
 
 // newRole creates a custom role as the organization's owner, and returns its ID.
-func (w *sampleOrg) newRole(name string, permissions ...string) string {
-	w.t.Helper()
-	r, err := w.role(w.orgOwner, name, permissions...)
+func (o *sampleOrg) newRole(name string, permissions ...string) string {
+	o.t.Helper()
+	r, err := o.role(o.orgOwner, name, permissions...)
 	if err != nil {
-		w.t.Fatal(err)
+		o.t.Fatal(err)
 	}
 	return r.ID
 }
 
 // setRole replaces the permissions of a custom role as the organization's owner.
-func (w *sampleOrg) setRole(id string, permissions ...string) {
-	w.t.Helper()
-	_, err := w.UpdateRole(w.t.Context(), w.as(w.orgOwner), RoleUpdate{ID: id, Permissions: permissions, Fields: []string{FieldPermissions}})
-	w.rejected(err, "")
+func (o *sampleOrg) setRole(id string, permissions ...string) {
+	o.t.Helper()
+	_, err := o.UpdateRole(o.t.Context(), o.as(o.orgOwner), RoleUpdate{ID: id, Permissions: permissions, Fields: []string{FieldPermissions}})
+	o.rejected(err, "")
 }
 
 func (f *fixture) latestView() *authz.ReservedView {

@@ -9,29 +9,29 @@ import (
 
 // takeovers tries every way to gain the access of a service account, and returns the error of
 // each attempt by name. The account must be suspended and about to expire, as target creates it.
-func (w *sampleOrg) takeovers(call *Call, account Subject) map[string]error {
-	ctx := w.t.Context()
+func (o *sampleOrg) takeovers(call *Call, account Subject) map[string]error {
+	ctx := o.t.Context()
 	errs := map[string]error{}
-	_, errs["let it authenticate again"] = w.ReactivateAccount(ctx, call, account.ID)
+	_, errs["let it authenticate again"] = o.ReactivateAccount(ctx, call, account.ID)
 	// Make the account active, whether or not the reactivation was allowed.
-	w.put(disabledKey(account.ID), map[string]bool{})
-	w.commit(false)
-	_, errs["let it live longer"] = w.UpdateAccount(ctx, call, AccountUpdate{ID: account.ID, Fields: []string{FieldExpiresAt}})
-	_, errs["add a key"] = w.AddKey(ctx, call, account.ID, "", otherKeys().public)
-	_, _, errs["create a key"] = w.CreateKey(ctx, call, account.ID, "", 2048)
-	_, _, errs["create an access key"] = w.CreateAccessKey(ctx, call, account.ID, "")
-	_, errs["create an ephemeral key"] = w.CreateEphemeralKey(ctx, call, EphemeralKeyRequest{AccountID: account.ID, SessionName: "x"})
-	_, _, errs["create a token"] = w.CreateTokenFor(ctx, call, account.ID)
-	_, errs["run as it"] = w.Register(ctx, call, Resource{"compute.instance", "vm" + account.ID}, w.folder, RunsAs{AccountID: account.ID})
+	o.put(disabledKey(account.ID), map[string]bool{})
+	o.commit(false)
+	_, errs["let it live longer"] = o.UpdateAccount(ctx, call, AccountUpdate{ID: account.ID, Fields: []string{FieldExpiresAt}})
+	_, errs["add a key"] = o.AddKey(ctx, call, account.ID, "", otherKeys().public)
+	_, _, errs["create a key"] = o.CreateKey(ctx, call, account.ID, "", 2048)
+	_, _, errs["create an access key"] = o.CreateAccessKey(ctx, call, account.ID, "")
+	_, errs["create an ephemeral key"] = o.CreateEphemeralKey(ctx, call, EphemeralKeyRequest{AccountID: account.ID, SessionName: "x"})
+	_, _, errs["create a token"] = o.CreateTokenFor(ctx, call, account.ID)
+	_, errs["run as it"] = o.Register(ctx, call, Resource{"compute.instance", "vm" + account.ID}, o.folder, RunsAs{AccountID: account.ID})
 	return errs
 }
 
 // target creates a service account in the state that takeovers expects.
-func (w *sampleOrg) target(name string) Subject {
-	a := &Account{ID: name, FolderID: w.folder.ID, CloudID: w.cloud.ID, Suspended: true, ExpiresAt: time.Now().UnixNano() + int64(time.Hour)}
-	w.put(accountKey(name), a)
-	w.put(disabledKey(name), disabledRecord{a.Suspended, a.ExpiresAt})
-	w.below(a.resource(), w.folder)
+func (o *sampleOrg) target(name string) Subject {
+	a := &Account{ID: name, FolderID: o.folder.ID, CloudID: o.cloud.ID, Suspended: true, ExpiresAt: time.Now().UnixNano() + int64(time.Hour)}
+	o.put(accountKey(name), a)
+	o.put(disabledKey(name), disabledRecord{a.Suspended, a.ExpiresAt})
+	o.below(a.resource(), o.folder)
 	return a.subject()
 }
 

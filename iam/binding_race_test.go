@@ -8,22 +8,22 @@ import (
 
 // attempt evaluates a change with decide, then runs concurrent, and only then commits the change.
 // It simulates a race with another change.
-func (w *sampleOrg) attempt(by Subject, decide func(c *change) error, concurrent func()) error {
-	w.t.Helper()
-	c, err := w.begin(w.t.Context(), w.as(by))
+func (o *sampleOrg) attempt(by Subject, decide func(c *change) error, concurrent func()) error {
+	o.t.Helper()
+	c, err := o.begin(o.t.Context(), o.as(by))
 	if err != nil {
-		w.t.Fatal(err)
+		o.t.Fatal(err)
 	}
 	c.op = &Operation{ID: "op", Done: true}
 	if err := decide(c); err != nil {
-		w.t.Fatal(err)
+		o.t.Fatal(err)
 	}
 	concurrent()
-	_, err = w.tenant.Commit(w.t.Context(), c.auditCaller(), c.write)
+	_, err = o.tenant.Commit(o.t.Context(), c.auditCaller(), c.write)
 	return err
 }
 
-func (w *sampleOrg) adds(on Resource, b Binding) func(c *change) error {
+func (o *sampleOrg) adds(on Resource, b Binding) func(c *change) error {
 	return func(c *change) error {
 		d, err := c.beginBindings(on)
 		if err != nil {
@@ -33,10 +33,10 @@ func (w *sampleOrg) adds(on Resource, b Binding) func(c *change) error {
 	}
 }
 
-func (w *sampleOrg) wantConflict(what string, err error) {
-	w.t.Helper()
+func (o *sampleOrg) wantConflict(what string, err error) {
+	o.t.Helper()
 	if !isConflict(err) {
-		w.t.Errorf("%s: %v, want a conflict", what, err)
+		o.t.Errorf("%s: %v, want a conflict", what, err)
 	}
 }
 

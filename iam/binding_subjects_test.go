@@ -7,11 +7,11 @@ import (
 )
 
 // allows calls Authorize like a service that has already authenticated the subject.
-func (s *testIAM) allows(who Subject, permission string, path ...Resource) bool {
-	s.t.Helper()
-	a, err := s.Authorize(s.t.Context(), &AuthorizeRequest{Subject: who, Permission: permission, Path: path, Consistency: authz.Consistency{Mode: authz.Latest}})
+func (ti *testIAM) allows(who Subject, permission string, path ...Resource) bool {
+	ti.t.Helper()
+	a, err := ti.Authorize(ti.t.Context(), &AuthorizeRequest{Subject: who, Permission: permission, Path: path, Consistency: authz.Consistency{Mode: authz.Latest}})
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return a.Allowed
 }

@@ -16,10 +16,10 @@ import (
 const getFolder = "resource-manager.folders.get"
 
 // giveFor grants a role that expires after d, and returns the operation.
-func (s *testIAM) giveFor(d time.Duration, role string, who Subject, on Resource) *Operation {
-	s.t.Helper()
-	b := Binding{RoleID: role, Subject: who, ExpiresAt: s.now().Time + int64(d)}
-	return s.done(s.UpdateBindings(s.t.Context(), s.owner, on, []BindingDelta{{Binding: b}}))
+func (ti *testIAM) giveFor(d time.Duration, role string, who Subject, on Resource) *Operation {
+	ti.t.Helper()
+	b := Binding{RoleID: role, Subject: who, ExpiresAt: ti.now().Time + int64(d)}
+	return ti.done(ti.UpdateBindings(ti.t.Context(), ti.owner, on, []BindingDelta{{Binding: b}}))
 }
 
 // wantWarning fails the test unless op has exactly one warning, which contains part. If part is empty, op
@@ -140,15 +140,15 @@ func TestTemporary_WarnsOfRolesWhoseEffectsLast(t *testing.T) {
 }
 
 // prepare evaluates a change at the newest view, and returns a function that commits it.
-func (s *testIAM) prepare(call *Call, decide func(c *change) error) (commit func() error) {
-	s.t.Helper()
-	c, err := s.begin(s.t.Context(), call)
+func (ti *testIAM) prepare(call *Call, decide func(c *change) error) (commit func() error) {
+	ti.t.Helper()
+	c, err := ti.begin(ti.t.Context(), call)
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	c.op = &Operation{ID: "op", Done: true}
 	if err := decide(c); err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return func() error {
 		_, err := c.commit(c.auditCaller())

@@ -173,8 +173,8 @@ func TestSetService_LosesNoConcurrentChange(t *testing.T) {
 
 // storeOlderCatalog stores an earlier version of the full catalog. It has the service "old", which the
 // current version lacks, and only the minimal set of other services.
-func (s *testIAM) storeOlderCatalog() {
-	s.t.Helper()
+func (ti *testIAM) storeOlderCatalog() {
+	ti.t.Helper()
 	older := strings.NewReplacer(
 		fmt.Sprintf("\n%d\t%s", catalog.Number, catalog.Minimal), fmt.Sprintf("\n1\t%s", catalog.Full),
 		"\n[kinds]\n", "\n[kinds]\nold.thing\told.things\tresource-manager.folder\nold.unused\told.things\tresource-manager.folder\n",
@@ -182,11 +182,11 @@ func (s *testIAM) storeOlderCatalog() {
 		"\n[roles]\n", "\n[roles]\nold.used\t-\t*\t-\tgranted to somebody\nold.unused\t-\t*\t-\tgranted to no one\n",
 		"\n[grants]\n", "\n[grants]\nold.used\told.things.wash *.*.listAccessBindings\nold.unused\told.things.get\n",
 	).Replace(string(catalog.Minimal.Source()))
-	c := s.systemChange(s.t.Context(), s.now())
+	c := ti.systemChange(ti.t.Context(), ti.now())
 	c.putBytes(catalogKey, zip([]byte(older)))
 	c.write.WriteSchema = true
 	if _, err := c.commit(maintenanceCaller); err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 }
 

@@ -13,10 +13,10 @@ import (
 
 // addFolders creates folders with long descriptions in the current organization until that fails, or
 // until it has created n. It returns the error.
-func (s *testIAM) addFolders(n int) error {
+func (ti *testIAM) addFolders(n int) error {
 	for i := range n {
 		about := About{Name: fmt.Sprint("filler-", i), Description: strings.Repeat("x", 250)}
-		if _, err := s.CreateFolder(s.t.Context(), s.owner, s.CloudID, about); err != nil {
+		if _, err := ti.CreateFolder(ti.t.Context(), ti.owner, ti.CloudID, about); err != nil {
 			return err
 		}
 	}

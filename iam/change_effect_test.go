@@ -11,7 +11,7 @@ import (
 )
 
 // exhaust lowers an organization's memory quota so that it is out of capacity.
-func (s *testIAM) exhaust(organization Resource) { s.limit(organization, memoryQuota.id, 1) }
+func (ti *testIAM) exhaust(organization Resource) { ti.limit(organization, memoryQuota.id, 1) }
 
 func TestEffect_OnlyRemovalsSucceedWhenFull(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
@@ -111,7 +111,7 @@ func TestEffect_PaddingHasAnAllowance(t *testing.T) {
 }
 
 // beginHour moves to the start of an hour, so that no allowance is renewed during the test.
-func (s *testIAM) beginHour() { s.pass(time.Hour - time.Duration(s.now().Time)%time.Hour) }
+func (ti *testIAM) beginHour() { ti.pass(time.Hour - time.Duration(ti.now().Time)%time.Hour) }
 
 func TestSignIn_HasAnAllowanceThatOthersCannotUseUp(t *testing.T) {
 	w := newStaff(t, Federation{CreateUsers: true}, "")

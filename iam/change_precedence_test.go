@@ -13,14 +13,14 @@ import (
 // unbindAgainst revokes the role "editor" from the subject who on the organization, and returns the number of
 // attempts. To cause conflicts, it calls rival between each evaluation and its commit. The rival's context
 // times out long before a precedence claim ends.
-func (s *testIAM) unbindAgainst(who Subject, rival func(ctx context.Context, attempt int)) (attempts int, err error) {
-	_, err = s.change(s.t.Context(), s.owner, "UpdateAccessBindings", "Update access bindings", func(c *change) error {
-		b, err := c.beginBindings(s.organization())
+func (ti *testIAM) unbindAgainst(who Subject, rival func(ctx context.Context, attempt int)) (attempts int, err error) {
+	_, err = ti.change(ti.t.Context(), ti.owner, "UpdateAccessBindings", "Update access bindings", func(c *change) error {
+		b, err := c.beginBindings(ti.organization())
 		if err != nil {
 			return err
 		}
 		attempts++
-		ctx, cancel := context.WithTimeout(s.t.Context(), precedenceTime/8)
+		ctx, cancel := context.WithTimeout(ti.t.Context(), precedenceTime/8)
 		defer cancel()
 		rival(ctx, attempts)
 		return b.update([]BindingDelta{{Remove: true, Binding: Binding{RoleID: "editor", Subject: who}}})

@@ -7,11 +7,11 @@ import (
 )
 
 // newAccessKey creates a static key of an account.
-func (s *testIAM) newAccessKey(of Subject) (k *AccessKey, secret string) {
-	s.t.Helper()
-	k, secret, err := s.CreateAccessKey(s.t.Context(), s.owner, of.ID, "")
+func (ti *testIAM) newAccessKey(of Subject) (k *AccessKey, secret string) {
+	ti.t.Helper()
+	k, secret, err := ti.CreateAccessKey(ti.t.Context(), ti.owner, of.ID, "")
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return k, secret
 }

@@ -12,11 +12,11 @@ import (
 )
 
 // newAPIKey creates an API key of an account.
-func (s *testIAM) newAPIKey(of Subject, scopes ...string) (k *APIKey, secret string) {
-	s.t.Helper()
-	k, secret, err := s.CreateAPIKey(s.t.Context(), s.owner, APIKey{AccountID: of.ID, Scopes: scopes})
+func (ti *testIAM) newAPIKey(of Subject, scopes ...string) (k *APIKey, secret string) {
+	ti.t.Helper()
+	k, secret, err := ti.CreateAPIKey(ti.t.Context(), ti.owner, APIKey{AccountID: of.ID, Scopes: scopes})
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return k, secret
 }
@@ -44,11 +44,11 @@ func TestCreateAPIKey_ShowsTheSecretOnce(t *testing.T) {
 	}
 }
 
-func (s *testIAM) operationsOn(r Resource) []*Operation {
-	s.t.Helper()
-	ops, _, err := s.Operations(s.t.Context(), s.owner, r, Page{})
+func (ti *testIAM) operationsOn(r Resource) []*Operation {
+	ti.t.Helper()
+	ops, _, err := ti.Operations(ti.t.Context(), ti.owner, r, Page{})
 	if err != nil || len(ops) == 0 {
-		s.t.Fatal(ops, err)
+		ti.t.Fatal(ops, err)
 	}
 	return ops
 }
@@ -168,10 +168,10 @@ func TestAPIKeyScopes_MatchTheCatalog(t *testing.T) {
 }
 
 // authorizeKey asks whether an API key grants a permission on an instance in the first folder.
-func (s *testIAM) authorizeKey(secret, permission string) (Authorized, error) {
-	s.t.Helper()
-	return s.Authorize(s.t.Context(), &AuthorizeRequest{
-		APIKey: secret, Permission: permission, Path: []Resource{{"compute.instance", "i"}, s.folder()}, Explain: true,
+func (ti *testIAM) authorizeKey(secret, permission string) (Authorized, error) {
+	ti.t.Helper()
+	return ti.Authorize(ti.t.Context(), &AuthorizeRequest{
+		APIKey: secret, Permission: permission, Path: []Resource{{"compute.instance", "i"}, ti.folder()}, Explain: true,
 		Consistency: authz.Consistency{Mode: authz.Latest},
 	})
 }

@@ -6,11 +6,11 @@ import (
 )
 
 // lastUsed returns when the owner's key was last used, as the API shows it.
-func (s *testIAM) lastUsed() int64 {
-	s.t.Helper()
-	k, err := s.Key(s.t.Context(), s.owner, s.KeyID)
+func (ti *testIAM) lastUsed() int64 {
+	ti.t.Helper()
+	k, err := ti.Key(ti.t.Context(), ti.owner, ti.KeyID)
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return k.LastUsedAt
 }

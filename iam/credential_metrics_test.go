@@ -13,10 +13,10 @@ import (
 
 // countUses reopens the service. The function that it returns counts the uses of credentials since then,
 // by credential, code, account and key.
-func (s *testIAM) countUses() (counts func(CredentialEvent) map[string]int) {
+func (ti *testIAM) countUses() (counts func(CredentialEvent) map[string]int) {
 	var mu sync.Mutex
 	all := map[CredentialEvent]map[string]int{Authenticated: {}, TokenCreated: {}}
-	s.Service = s.open(Config{Master: s.config.Master, OnCredentialUse: func(u CredentialUse) {
+	ti.Service = ti.open(Config{Master: ti.config.Master, OnCredentialUse: func(u CredentialUse) {
 		mu.Lock()
 		defer mu.Unlock()
 		all[u.Event][fmt.Sprint(u.Credential, " ", u.Code, " ", u.AccountID, " ", u.KeyID)]++

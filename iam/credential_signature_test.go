@@ -10,8 +10,8 @@ import (
 )
 
 // sign returns a signature that is dated at the current time of the test's clock.
-func (s *testIAM) sign(keyID, secret, session string) *Signature {
-	at := time.Unix(0, s.clock.Load()).UTC()
+func (ti *testIAM) sign(keyID, secret, session string) *Signature {
+	at := time.Unix(0, ti.clock.Load()).UTC()
 	g := &Signature{AccessKeyID: keyID, SessionToken: session, SignedAt: at.Unix(), Region: "ru-central1", Service: "s3"}
 	day := at.Format("20060102")
 	g.StringToSign = "AWS4-HMAC-SHA256\n" + at.Format("20060102T150405Z") + "\n" + day + "/ru-central1/s3/aws4_request\n" + strings.Repeat("0", 64)
@@ -19,14 +19,14 @@ func (s *testIAM) sign(keyID, secret, session string) *Signature {
 	return g
 }
 
-func (s *testIAM) signer(g *Signature) (*Principal, error) { return s.Service.signer(s.now(), g) }
+func (ti *testIAM) signer(g *Signature) (*Principal, error) { return ti.Service.signer(ti.now(), g) }
 
-func (s *testIAM) newEphemeralKey(call *Call, r EphemeralKeyRequest) *EphemeralKey {
-	s.t.Helper()
+func (ti *testIAM) newEphemeralKey(call *Call, r EphemeralKeyRequest) *EphemeralKey {
+	ti.t.Helper()
 	r.SessionName = "test"
-	k, err := s.CreateEphemeralKey(s.t.Context(), call, r)
+	k, err := ti.CreateEphemeralKey(ti.t.Context(), call, r)
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return k
 }

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// within runs do with the helpers of s switched to the given organization, and with owner as the caller.
-func (s *testIAM) within(made *Initialized, owner *Call, do func()) {
-	first, operator := s.Initialized, s.owner
-	s.Initialized, s.owner = made, owner
-	defer func() { s.Initialized, s.owner = first, operator }()
+// within runs do with the helpers of ti switched to the given organization, and with owner as the caller.
+func (ti *testIAM) within(made *Initialized, owner *Call, do func()) {
+	first, operator := ti.Initialized, ti.owner
+	ti.Initialized, ti.owner = made, owner
+	defer func() { ti.Initialized, ti.owner = first, operator }()
 	do()
 }
 

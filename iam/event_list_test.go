@@ -15,13 +15,13 @@ import (
 
 // events returns all events that a caller may see on a resource, or on any resource if on is
 // zero.
-func (s *testIAM) events(call *Call, on Resource) []*RecordedEvent {
-	s.t.Helper()
+func (ti *testIAM) events(call *Call, on Resource) []*RecordedEvent {
+	ti.t.Helper()
 	var all []*RecordedEvent
 	for token := ""; ; {
-		page, err := s.Events(s.t.Context(), call, EventQuery{On: on, Page: Page{Token: token}})
+		page, err := ti.Events(ti.t.Context(), call, EventQuery{On: on, Page: Page{Token: token}})
 		if err != nil {
-			s.t.Fatal(err)
+			ti.t.Fatal(err)
 		}
 		all = append(all, page.Events...)
 		token = page.Next

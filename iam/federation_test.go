@@ -9,18 +9,18 @@ import (
 )
 
 // newFederation creates a federation of the first organization.
-func (s *testIAM) newFederation(f Federation) *Federation {
-	s.t.Helper()
-	f.OrganizationID = s.OrganizationID
+func (ti *testIAM) newFederation(f Federation) *Federation {
+	ti.t.Helper()
+	f.OrganizationID = ti.OrganizationID
 	if f.Name == "" {
 		f.Name = "staff"
 	}
-	return s.done(s.CreateFederation(s.t.Context(), s.owner, f)).Federation
+	return ti.done(ti.CreateFederation(ti.t.Context(), ti.owner, f)).Federation
 }
 
-func (s *testIAM) newFederatedUser(f *Federation, name string) Subject {
-	s.t.Helper()
-	return s.done(s.AddFederationUsers(s.t.Context(), s.owner, f.ID, []string{name})).Users[0].Subject()
+func (ti *testIAM) newFederatedUser(f *Federation, name string) Subject {
+	ti.t.Helper()
+	return ti.done(ti.AddFederationUsers(ti.t.Context(), ti.owner, f.ID, []string{name})).Users[0].Subject()
 }
 
 // A corrupt record must not be mistaken for a deleted federation.

@@ -113,16 +113,16 @@ func TestFolders_ArePaginatedByName(t *testing.T) {
 }
 
 // newFilledFolder creates a folder with accounts, keys, bindings and resources.
-func (s *testIAM) newFilledFolder(name string, accounts int) (f Resource, who []Subject) {
-	s.t.Helper()
-	f = s.newFolder(name)
+func (ti *testIAM) newFilledFolder(name string, accounts int) (f Resource, who []Subject) {
+	ti.t.Helper()
+	f = ti.newFolder(name)
 	for i := range accounts {
-		a := s.newAccount(fmt.Sprint(name, "-a", i), f, "viewer")
-		if _, err := s.AddKey(s.t.Context(), s.owner, a.ID, "", otherKeys().public); err != nil {
-			s.t.Fatal(err)
+		a := ti.newAccount(fmt.Sprint(name, "-a", i), f, "viewer")
+		if _, err := ti.AddKey(ti.t.Context(), ti.owner, a.ID, "", otherKeys().public); err != nil {
+			ti.t.Fatal(err)
 		}
-		s.give("viewer", a, s.cloud())
-		s.done(s.Register(s.t.Context(), s.owner, Resource{"compute.instanceGroup", fmt.Sprint(name, "-g", i)}, f, RunsAs{AccountID: a.ID}))
+		ti.give("viewer", a, ti.cloud())
+		ti.done(ti.Register(ti.t.Context(), ti.owner, Resource{"compute.instanceGroup", fmt.Sprint(name, "-g", i)}, f, RunsAs{AccountID: a.ID}))
 		who = append(who, a)
 	}
 	return f, who
@@ -130,8 +130,8 @@ func (s *testIAM) newFilledFolder(name string, accounts int) (f Resource, who []
 
 // traces returns everything stored that mentions one of the strings, for tests of
 // deletions.
-func (s *testIAM) traces(of ...string) (out []string) {
-	v := s.now()
+func (ti *testIAM) traces(of ...string) (out []string) {
+	v := ti.now()
 	for _, id := range of {
 		for _, typ := range []string{resourceType, groupType} {
 			for t := range v.Tuples(tuple.Filter{Type: typ}) {

@@ -25,23 +25,23 @@ func unmapFrom(g *Group, external string) []GroupMappingDelta {
 	return []GroupMappingDelta{{Remove: true, Item: GroupMappingItem{external, g.ID}}}
 }
 
-func (w *staff) changeItems(deltas ...[]GroupMappingDelta) *Operation {
-	w.t.Helper()
-	return w.done(w.UpdateGroupMappingItems(w.t.Context(), w.owner, w.ID, slices.Concat(deltas...)))
+func (st *staff) changeItems(deltas ...[]GroupMappingDelta) *Operation {
+	st.t.Helper()
+	return st.done(st.UpdateGroupMappingItems(st.t.Context(), st.owner, st.ID, slices.Concat(deltas...)))
 }
 
 // signInWith signs a user in with a groups claim.
-func (w *staff) signInWith(name string, groups any) Subject {
-	w.t.Helper()
-	session := harness.Must(w.Exchange(w.t.Context(), &Call{}, w.ID, w.idToken(map[string]any{"sub": name, "groups": groups})))
-	return harness.Must(w.whoIs(session.Token))
+func (st *staff) signInWith(name string, groups any) Subject {
+	st.t.Helper()
+	session := harness.Must(st.Exchange(st.t.Context(), &Call{}, st.ID, st.idToken(map[string]any{"sub": name, "groups": groups})))
+	return harness.Must(st.whoIs(session.Token))
 }
 
 // isIn fails unless a user is a member of exactly these groups.
-func (w *staff) isIn(who Subject, groups ...*Group) {
-	w.t.Helper()
+func (st *staff) isIn(who Subject, groups ...*Group) {
+	st.t.Helper()
 	var got, want []string
-	for s := range harness.Must(w.memberships(w.now(), who)) {
+	for s := range harness.Must(st.memberships(st.now(), who)) {
 		if s.Type == groupType {
 			got = append(got, s.ID)
 		}
@@ -52,7 +52,7 @@ func (w *staff) isIn(who Subject, groups ...*Group) {
 	slices.Sort(got)
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
-		w.t.Errorf("%s is in %v, want %v", who, got, want)
+		st.t.Errorf("%s is in %v, want %v", who, got, want)
 	}
 }
 

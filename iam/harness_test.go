@@ -81,14 +81,14 @@ func newEmptyIAMWith(t testing.TB, c cluster.Config) *testIAM {
 }
 
 // open returns a second Service on the same node, as a restarted process would create it.
-func (s *testIAM) open(c Config) *Service {
+func (ti *testIAM) open(c Config) *Service {
 	c.Log = harness.Discard
 	if c.Issuers == nil {
-		c.Issuers = oidc.New(oidc.Config{AllowHosts: []string{"localhost"}, Now: func() time.Time { return time.Unix(0, s.clock.Load()) }})
+		c.Issuers = oidc.New(oidc.Config{AllowHosts: []string{"localhost"}, Now: func() time.Time { return time.Unix(0, ti.clock.Load()) }})
 	}
-	c.Service = authz.New(s.node, s.check, authz.Options{})
-	if s.engine == nil {
-		s.engine = c.Service
+	c.Service = authz.New(ti.node, ti.check, authz.Options{})
+	if ti.engine == nil {
+		ti.engine = c.Service
 	}
 	return New(c)
 }
@@ -100,46 +100,46 @@ func newTestIAM(t testing.TB) *testIAM {
 	return s
 }
 
-func (s *testIAM) found() {
-	s.t.Helper()
+func (ti *testIAM) found() {
+	ti.t.Helper()
 	var err error
-	if s.Initialized, err = s.Initialize(s.t.Context(), authz.Caller{Name: "test"}, InitializeRequest{PublicPEM: rootKeys().public}); err != nil {
-		s.t.Fatal(err)
+	if ti.Initialized, err = ti.Initialize(ti.t.Context(), authz.Caller{Name: "test"}, InitializeRequest{PublicPEM: rootKeys().public}); err != nil {
+		ti.t.Fatal(err)
 	}
-	s.owner = s.withKey(s.KeyID, s.AccountID, rootKeys())
+	ti.owner = ti.withKey(ti.KeyID, ti.AccountID, rootKeys())
 }
 
 // assertion signs a JWT with an account's key.
-func (s *testIAM) assertion(keyID, accountID string, k keyPair) string {
-	s.t.Helper()
+func (ti *testIAM) assertion(keyID, accountID string, k keyPair) string {
+	ti.t.Helper()
 	f := credential.KeyFile{ID: keyID, ServiceAccountID: accountID, PrivateKey: k.private}
-	jwt, err := f.Assertion(time.Unix(0, s.clock.Load()), credential.VendorAudience)
+	jwt, err := f.Assertion(time.Unix(0, ti.clock.Load()), credential.VendorAudience)
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return jwt
 }
 
 // withKey returns a call with a token that was issued for a key.
-func (s *testIAM) withKey(keyID, accountID string, k keyPair) *Call {
-	s.t.Helper()
-	token, _, err := s.CreateToken(s.t.Context(), &Call{}, s.assertion(keyID, accountID, k))
+func (ti *testIAM) withKey(keyID, accountID string, k keyPair) *Call {
+	ti.t.Helper()
+	token, _, err := ti.CreateToken(ti.t.Context(), &Call{}, ti.assertion(keyID, accountID, k))
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return &Call{Token: token}
 }
 
 // as returns a Call that is authenticated as the given subject, with a token that needs no key.
-func (s *testIAM) as(who Subject) *Call {
-	s.t.Helper()
-	v, err := s.view(s.t.Context(), authz.Consistency{Mode: authz.Latest})
+func (ti *testIAM) as(who Subject) *Call {
+	ti.t.Helper()
+	v, err := ti.view(ti.t.Context(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
-	ring, err := s.keyring(v)
+	ring, err := ti.keyring(v)
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	now := v.Time / 1e9
 	return &Call{Token: ring.current.Sign(&credential.Claims{
@@ -148,131 +148,131 @@ func (s *testIAM) as(who Subject) *Call {
 }
 
 // pass advances the clock and runs maintenance.
-func (s *testIAM) pass(d time.Duration) {
-	s.t.Helper()
-	s.clock.Add(int64(d))
-	if err := s.maintain(s.t.Context()); err != nil {
-		s.t.Fatal(err)
+func (ti *testIAM) pass(d time.Duration) {
+	ti.t.Helper()
+	ti.clock.Add(int64(d))
+	if err := ti.maintain(ti.t.Context()); err != nil {
+		ti.t.Fatal(err)
 	}
 }
 
 // renew gives the owner a new token.
-func (s *testIAM) renew() { s.owner = s.withKey(s.KeyID, s.AccountID, rootKeys()) }
+func (ti *testIAM) renew() { ti.owner = ti.withKey(ti.KeyID, ti.AccountID, rootKeys()) }
 
-func (s *testIAM) organization() Resource { return Resource{OrganizationKind, s.OrganizationID} }
-func (s *testIAM) cloud() Resource        { return Resource{CloudKind, s.CloudID} }
-func (s *testIAM) folder() Resource       { return Resource{FolderKind, s.FolderID} }
-func (s *testIAM) root() Subject          { return Subject{ServiceAccount, s.AccountID} }
+func (ti *testIAM) organization() Resource { return Resource{OrganizationKind, ti.OrganizationID} }
+func (ti *testIAM) cloud() Resource        { return Resource{CloudKind, ti.CloudID} }
+func (ti *testIAM) folder() Resource       { return Resource{FolderKind, ti.FolderID} }
+func (ti *testIAM) root() Subject          { return Subject{ServiceAccount, ti.AccountID} }
 
 // done fails the test unless a change has succeeded and is done.
-func (s *testIAM) done(op *Operation, err error) *Operation {
-	s.t.Helper()
+func (ti *testIAM) done(op *Operation, err error) *Operation {
+	ti.t.Helper()
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	if !op.Done || op.Token == "" {
-		s.t.Fatalf("got operation %+v, want a finished one with a consistency token", op)
+		ti.t.Fatalf("got operation %+v, want a finished one with a consistency token", op)
 	}
 	return op
 }
 
 // rejects fails the test unless err is an *Error with a message and this reason.
-func (s *testIAM) rejects(reason string, err error) {
-	s.t.Helper()
-	_ = s.rejection(reason, err)
+func (ti *testIAM) rejects(reason string, err error) {
+	ti.t.Helper()
+	_ = ti.rejection(reason, err)
 }
 
 // rejection returns err as an *Error. It fails the test unless err has a message and this reason.
-func (s *testIAM) rejection(reason string, err error) *Error {
-	s.t.Helper()
+func (ti *testIAM) rejection(reason string, err error) *Error {
+	ti.t.Helper()
 	e, ok := errors.AsType[*Error](err)
 	if !ok {
-		s.t.Fatalf("got the error %v, want %s", err, reason)
+		ti.t.Fatalf("got the error %v, want %s", err, reason)
 	}
 	if harness.DetailedReason(e.Reason, e.ClientMetadata()) != reason || e.Message == "" || !e.Reason.IsKnown() {
-		s.t.Fatalf("got the error %s (%v), want %s", e.Reason, e, reason)
+		ti.t.Fatalf("got the error %s (%v), want %s", e.Reason, e, reason)
 	}
 	return e
 }
 
-func (s *testIAM) newFolder(name string) Resource {
-	s.t.Helper()
-	return s.done(s.CreateFolder(s.t.Context(), s.owner, s.CloudID, About{Name: name})).Resource
+func (ti *testIAM) newFolder(name string) Resource {
+	ti.t.Helper()
+	return ti.done(ti.CreateFolder(ti.t.Context(), ti.owner, ti.CloudID, About{Name: name})).Resource
 }
 
 // newAccount creates an account in a folder with roles on that folder.
-func (s *testIAM) newAccount(name string, in Resource, roles ...string) Subject {
-	s.t.Helper()
-	op := s.done(s.CreateAccount(s.t.Context(), s.owner, in.ID, About{Name: name}, 0))
+func (ti *testIAM) newAccount(name string, in Resource, roles ...string) Subject {
+	ti.t.Helper()
+	op := ti.done(ti.CreateAccount(ti.t.Context(), ti.owner, in.ID, About{Name: name}, 0))
 	who := Subject{ServiceAccount, op.Resource.ID}
 	for _, r := range roles {
-		s.give(r, who, in)
+		ti.give(r, who, in)
 	}
 	return who
 }
 
-func (s *testIAM) newUser(login string) Subject {
-	s.t.Helper()
-	op := s.done(s.AddUser(s.t.Context(), s.owner, s.OrganizationID, User{Type: UserAccount, Login: login}))
+func (ti *testIAM) newUser(login string) Subject {
+	ti.t.Helper()
+	op := ti.done(ti.AddUser(ti.t.Context(), ti.owner, ti.OrganizationID, User{Type: UserAccount, Login: login}))
 	return op.User.Subject()
 }
 
-func (s *testIAM) newGroup(name string, members ...Subject) *Group {
-	s.t.Helper()
-	g := s.done(s.CreateGroup(s.t.Context(), s.owner, s.OrganizationID, About{Name: name})).Group
+func (ti *testIAM) newGroup(name string, members ...Subject) *Group {
+	ti.t.Helper()
+	g := ti.done(ti.CreateGroup(ti.t.Context(), ti.owner, ti.OrganizationID, About{Name: name})).Group
 	if len(members) > 0 {
 		var deltas []MemberDelta
 		for _, m := range members {
 			deltas = append(deltas, MemberDelta{Member: m})
 		}
-		s.done(s.UpdateGroupMembers(s.t.Context(), s.owner, g.ID, deltas))
+		ti.done(ti.UpdateGroupMembers(ti.t.Context(), ti.owner, g.ID, deltas))
 	}
 	return g
 }
 
-func (s *testIAM) give(role string, who Subject, on Resource) {
-	s.t.Helper()
-	s.done(s.UpdateBindings(s.t.Context(), s.owner, on, []BindingDelta{{Binding: Binding{RoleID: role, Subject: who}}}))
+func (ti *testIAM) give(role string, who Subject, on Resource) {
+	ti.t.Helper()
+	ti.done(ti.UpdateBindings(ti.t.Context(), ti.owner, on, []BindingDelta{{Binding: Binding{RoleID: role, Subject: who}}}))
 }
 
 // can reports whether a subject has a permission now.
-func (s *testIAM) can(who Subject, permission string, on Resource) bool {
-	s.t.Helper()
-	v, caller, err := s.read(s.t.Context(), s.as(who))
+func (ti *testIAM) can(who Subject, permission string, on Resource) bool {
+	ti.t.Helper()
+	v, caller, err := ti.read(ti.t.Context(), ti.as(who))
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
-	ok, err := caller.allows(s.t.Context(), v, permission, on)
+	ok, err := caller.allows(ti.t.Context(), v, permission, on)
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return ok
 }
 
 // checkQuotaUsage compares the usage of all quotas with the resources that exist.
-func (s *testIAM) checkQuotaUsage() {
-	s.t.Helper()
-	v, err := s.view(context.Background(), authz.Consistency{Mode: authz.Latest})
+func (ti *testIAM) checkQuotaUsage() {
+	ti.t.Helper()
+	v, err := ti.view(context.Background(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return // not initialized
 	}
-	lacks, err := s.uncounted(context.Background(), v)
+	lacks, err := ti.uncounted(context.Background(), v)
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	for key, n := range lacks {
 		if n != 0 {
-			s.t.Errorf("%s: got a counter that is too low by %d, want the number of existing resources", key, n)
+			ti.t.Errorf("%s: got a counter that is too low by %d, want the number of existing resources", key, n)
 		}
 	}
 }
 
 // now returns the newest view.
-func (s *testIAM) now() *authz.ReservedView {
-	s.t.Helper()
-	v, err := s.view(s.t.Context(), authz.Consistency{Mode: authz.Latest})
+func (ti *testIAM) now() *authz.ReservedView {
+	ti.t.Helper()
+	v, err := ti.view(ti.t.Context(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return v
 }

@@ -6,11 +6,11 @@ import (
 )
 
 // ringSize returns the number of stored signing keys.
-func (s *testIAM) ringSize() int {
-	s.t.Helper()
-	ring, err := s.keyring(s.now())
+func (ti *testIAM) ringSize() int {
+	ti.t.Helper()
+	ring, err := ti.keyring(ti.now())
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return len(ring.keys)
 }

@@ -7,9 +7,9 @@ import (
 )
 
 // forbidWaiting empties the cache of issuers' keys, and leaves no memory for calls that wait for them.
-func (s *testIAM) forbidWaiting() {
+func (ti *testIAM) forbidWaiting() {
 	issuers := oidc.New(oidc.Config{AllowHosts: []string{"localhost"}, MaxWaitingBytes: 1})
-	s.Service = s.open(Config{Master: s.config.Master, Issuers: issuers})
+	ti.Service = ti.open(Config{Master: ti.config.Master, Issuers: issuers})
 }
 
 func TestSignIn_ThatCannotWaitForTheIssuerIsRetryable(t *testing.T) {

@@ -19,8 +19,8 @@ var testVerifier = strings.Repeat("v", 43)
 
 // code returns an authorization code for the user ann, as the console would receive it from an
 // issuer.
-func (w *staff) code(issuer *oidctest.Provider, client, federationID string, claims map[string]any) oidc.Code {
-	claims["sub"], claims["exp"] = "ann", w.clock.Load()/1e9+300
+func (st *staff) code(issuer *oidctest.Provider, client, federationID string, claims map[string]any) oidc.Code {
+	claims["sub"], claims["exp"] = "ann", st.clock.Load()/1e9+300
 	issuer.SignIn(claims)
 	return oidc.Code{Value: issuer.Code(client, testVerifier), Verifier: testVerifier,
 		RedirectURI: "https://example.com/authz/console/callback/" + cmp.Or(federationID, "users")}
@@ -28,11 +28,11 @@ func (w *staff) code(issuer *oidctest.Provider, client, federationID string, cla
 
 // redeem signs ann in to the console. Each call uses a new client address, to avoid the rate
 // limit.
-func (w *staff) redeem(issuer *oidctest.Provider, client string) *Session {
-	w.t.Helper()
-	session, err := w.Redeem(w.t.Context(), &Call{Address: rand.Text()}, w.ID, w.code(issuer, client, w.ID, map[string]any{}))
+func (st *staff) redeem(issuer *oidctest.Provider, client string) *Session {
+	st.t.Helper()
+	session, err := st.Redeem(st.t.Context(), &Call{Address: rand.Text()}, st.ID, st.code(issuer, client, st.ID, map[string]any{}))
 	if err != nil {
-		w.t.Fatal(err)
+		st.t.Fatal(err)
 	}
 	return session
 }

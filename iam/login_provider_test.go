@@ -120,12 +120,12 @@ func TestSetProvider_StrictRequiresAllRoles(t *testing.T) {
 }
 
 // hasEnded reports whether both tokens of a session are rejected. It fails the test if only one of them is.
-func (w *staff) hasEnded(s *Session) bool {
-	w.t.Helper()
-	_, token := w.whoIs(s.Token)
-	_, refresh := w.refresh(s.RefreshToken)
+func (st *staff) hasEnded(s *Session) bool {
+	st.t.Helper()
+	_, token := st.whoIs(s.Token)
+	_, refresh := st.refresh(s.RefreshToken)
 	if (token == nil) != (refresh == nil) {
-		w.t.Fatalf("got %v for the IAM token and %v for the refresh token, want both to work or both to fail", token, refresh)
+		st.t.Fatalf("got %v for the IAM token and %v for the refresh token, want both to work or both to fail", token, refresh)
 	}
 	return token != nil
 }

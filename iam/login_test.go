@@ -28,40 +28,40 @@ func newStaff(t testing.TB, f Federation, nameClaim string) *staff {
 	return w
 }
 
-func (w *staff) provider(nameClaim string) Provider {
-	return Provider{Issuer: w.issuer.URL, ClientIDs: []string{"pemba", "other"}, NameClaim: nameClaim}
+func (st *staff) provider(nameClaim string) Provider {
+	return Provider{Issuer: st.issuer.URL, ClientIDs: []string{"pemba", "other"}, NameClaim: nameClaim}
 }
 
 // idToken returns an ID token for the user ann, with the claims in change replacing the defaults.
-func (w *staff) idToken(change map[string]any) string {
-	claims := map[string]any{"aud": "pemba", "sub": "ann", "exp": w.clock.Load()/1e9 + 300}
+func (st *staff) idToken(change map[string]any) string {
+	claims := map[string]any{"aud": "pemba", "sub": "ann", "exp": st.clock.Load()/1e9 + 300}
 	for k, v := range change {
 		claims[k] = v
 	}
-	return w.issuer.Token(claims)
+	return st.issuer.Token(claims)
 }
 
 // signIn signs a user in.
-func (w *staff) signIn(name string) *Session {
-	w.t.Helper()
-	session, err := w.Exchange(w.t.Context(), &Call{UserAgent: "test"}, w.ID, w.idToken(map[string]any{"sub": name}))
+func (st *staff) signIn(name string) *Session {
+	st.t.Helper()
+	session, err := st.Exchange(st.t.Context(), &Call{UserAgent: "test"}, st.ID, st.idToken(map[string]any{"sub": name}))
 	if err != nil {
-		w.t.Fatal(err)
+		st.t.Fatal(err)
 	}
 	return session
 }
 
 // whoIs returns the subject of an IAM token.
-func (w *staff) whoIs(token string) (Subject, error) {
-	c, err := w.Authenticate(w.t.Context(), token, authz.Consistency{Mode: authz.Latest})
+func (st *staff) whoIs(token string) (Subject, error) {
+	c, err := st.Authenticate(st.t.Context(), token, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return Subject{}, err
 	}
 	return c.Subject, nil
 }
 
-func (w *staff) refresh(token string) (*Session, error) {
-	return w.Refresh(w.t.Context(), &Call{}, token)
+func (st *staff) refresh(token string) (*Session, error) {
+	return st.Refresh(st.t.Context(), &Call{}, token)
 }
 
 func TestExchange_SignsUsersIn(t *testing.T) {

@@ -10,11 +10,11 @@ import (
 )
 
 // operationsSize returns the number and the size of all stored operations.
-func (s *testIAM) operationsSize() (n int, bytes int64) {
-	s.t.Helper()
-	v, err := s.node.Store().View(Tenant, s.node.Store().Revision())
+func (ti *testIAM) operationsSize() (n int, bytes int64) {
+	ti.t.Helper()
+	v, err := ti.node.Store().View(Tenant, ti.node.Store().Revision())
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	for _, record := range v.Records("operation/") {
 		n, bytes = n+1, bytes+int64(len(record))+operationOverhead
@@ -23,17 +23,17 @@ func (s *testIAM) operationsSize() (n int, bytes int64) {
 }
 
 // cleanOperations deletes old operations, as RunMaintenance does in the background.
-func (s *testIAM) cleanOperations() {
-	s.t.Helper()
-	if err := s.deleteOldOperations(s.t.Context()); err != nil {
-		s.t.Fatal(err)
+func (ti *testIAM) cleanOperations() {
+	ti.t.Helper()
+	if err := ti.deleteOldOperations(ti.t.Context()); err != nil {
+		ti.t.Fatal(err)
 	}
 }
 
 // changeBinding changes a binding and returns the operation.
-func (s *testIAM) changeBinding(i int, who Subject) *Operation {
-	s.t.Helper()
-	return s.done(s.UpdateBindings(s.t.Context(), s.owner, s.folder(), []BindingDelta{{Remove: i%2 == 1, Binding: Binding{RoleID: "viewer", Subject: who}}}))
+func (ti *testIAM) changeBinding(i int, who Subject) *Operation {
+	ti.t.Helper()
+	return ti.done(ti.UpdateBindings(ti.t.Context(), ti.owner, ti.folder(), []BindingDelta{{Remove: i%2 == 1, Binding: Binding{RoleID: "viewer", Subject: who}}}))
 }
 
 // The test makes a hundred changes per second for a minute. The limit holds about twenty seconds' worth of

@@ -35,16 +35,16 @@ func (c *countedContext) Err() error {
 }
 
 // storeMany calls add n times, and stores what it adds without any checks.
-func (s *testIAM) storeMany(n int, add func(c *change, id string)) {
-	s.t.Helper()
+func (ti *testIAM) storeMany(n int, add func(c *change, id string)) {
+	ti.t.Helper()
 	const perCommand = 500
 	for first := 0; first < n; first += perCommand {
-		c := s.systemChange(s.t.Context(), s.now())
+		c := ti.systemChange(ti.t.Context(), ti.now())
 		for i := first; i < min(first+perCommand, n); i++ {
 			add(c, fmt.Sprintf("many%016d", i))
 		}
-		if _, err := s.tenant.Commit(s.t.Context(), maintenanceCaller, c.write); err != nil {
-			s.t.Fatal(err)
+		if _, err := ti.tenant.Commit(ti.t.Context(), maintenanceCaller, c.write); err != nil {
+			ti.t.Fatal(err)
 		}
 	}
 }

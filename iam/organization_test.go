@@ -8,10 +8,10 @@ import (
 
 // newOrganization creates another organization, and returns it with a Call authenticated as its
 // owner.
-func (s *testIAM) newOrganization(name string) (*Initialized, *Call) {
-	s.t.Helper()
-	f := s.done(s.CreateOrganization(s.t.Context(), s.owner, InitializeRequest{OrganizationName: name, PublicPEM: otherKeys().public})).Initialized
-	return f, s.withKey(f.KeyID, f.AccountID, otherKeys())
+func (ti *testIAM) newOrganization(name string) (*Initialized, *Call) {
+	ti.t.Helper()
+	f := ti.done(ti.CreateOrganization(ti.t.Context(), ti.owner, InitializeRequest{OrganizationName: name, PublicPEM: otherKeys().public})).Initialized
+	return f, ti.withKey(f.KeyID, f.AccountID, otherKeys())
 }
 
 func TestCreateOrganization_HasAnOwnerOfItsOwn(t *testing.T) {

@@ -9,19 +9,19 @@ import (
 )
 
 // usage returns how much of a quota is in use.
-func (s *testIAM) usage(on Resource, id string) int64 {
-	s.t.Helper()
-	q, err := s.Quota(s.t.Context(), s.owner, on, id)
+func (ti *testIAM) usage(on Resource, id string) int64 {
+	ti.t.Helper()
+	q, err := ti.Quota(ti.t.Context(), ti.owner, on, id)
 	if err != nil {
-		s.t.Fatal(err)
+		ti.t.Fatal(err)
 	}
 	return q.Usage
 }
 
 // limit sets the limit of a quota to n.
-func (s *testIAM) limit(on Resource, id string, n int64) {
-	s.t.Helper()
-	s.done(s.SetQuotaLimit(s.t.Context(), s.owner, on, id, &n))
+func (ti *testIAM) limit(on Resource, id string, n int64) {
+	ti.t.Helper()
+	ti.done(ti.SetQuotaLimit(ti.t.Context(), ti.owner, on, id, &n))
 }
 
 // Each quota counts its resources, and its limit prevents the creation of one more.

@@ -99,12 +99,12 @@ func TestUnregister_DeletesItsBindings(t *testing.T) {
 }
 
 // registerUnchecked registers a resource without the checks of Register.
-func (s *testIAM) registerUnchecked(r, parent Resource) {
-	s.t.Helper()
-	c := s.systemChange(s.t.Context(), s.now())
+func (ti *testIAM) registerUnchecked(r, parent Resource) {
+	ti.t.Helper()
+	c := ti.systemChange(ti.t.Context(), ti.now())
 	c.add(r.parentTuple(parent))
-	if _, err := s.tenant.Commit(s.t.Context(), maintenanceCaller, c.write); err != nil {
-		s.t.Fatal(err)
+	if _, err := ti.tenant.Commit(ti.t.Context(), maintenanceCaller, c.write); err != nil {
+		ti.t.Fatal(err)
 	}
 }
 

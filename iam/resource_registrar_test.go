@@ -9,10 +9,10 @@ import (
 )
 
 // newRegistrar creates a service account that may register the resources of a service.
-func (s *testIAM) newRegistrar(service string) Subject {
-	s.t.Helper()
-	who := s.newAccount(service+"-service", s.folder())
-	s.done(s.AddRegistrar(s.t.Context(), s.owner, Registrar{service, who.ID}))
+func (ti *testIAM) newRegistrar(service string) Subject {
+	ti.t.Helper()
+	who := ti.newAccount(service+"-service", ti.folder())
+	ti.done(ti.AddRegistrar(ti.t.Context(), ti.owner, Registrar{service, who.ID}))
 	return who
 }
 

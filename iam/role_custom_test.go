@@ -7,9 +7,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func (w *sampleOrg) role(by Subject, name string, permissions ...string) (*Role, error) {
-	w.t.Helper()
-	op, err := w.CreateRole(w.t.Context(), w.as(by), w.org.ID, name, "", permissions)
+func (o *sampleOrg) role(by Subject, name string, permissions ...string) (*Role, error) {
+	o.t.Helper()
+	op, err := o.CreateRole(o.t.Context(), o.as(by), o.org.ID, name, "", permissions)
 	if err != nil {
 		return nil, err
 	}

@@ -227,34 +227,34 @@ func newTimedStaff(t *testing.T) *timedStaff {
 }
 
 // jump moves the wall clock, but not the watermark.
-func (w *timedStaff) jump(by time.Duration) {
-	w.pass(by)
-	w.renew()
+func (s *timedStaff) jump(by time.Duration) {
+	s.pass(by)
+	s.renew()
 }
 
 // reset lets the watermark catch up with a clock jump of testJump, then undoes the jump and resets the
 // cluster's time.
-func (w *timedStaff) reset() {
-	w.t.Helper()
-	w.node.Clock().Raise(store.Watermark{Time: w.clock.Load()})
-	w.pass(0)
-	w.clock.Add(-int64(testJump))
-	if err := w.engine.ResetTime(w.t.Context(), authz.Caller{}, testJump); err != nil {
-		w.t.Fatal(err)
+func (s *timedStaff) reset() {
+	s.t.Helper()
+	s.node.Clock().Raise(store.Watermark{Time: s.clock.Load()})
+	s.pass(0)
+	s.clock.Add(-int64(testJump))
+	if err := s.engine.ResetTime(s.t.Context(), authz.Caller{}, testJump); err != nil {
+		s.t.Fatal(err)
 	}
-	w.renew()
+	s.renew()
 }
 
 // run simulates the real passing of time, as opposed to a clock jump.
-func (w *timedStaff) run(d time.Duration) {
-	w.mu.Lock()
-	w.clock.Add(int64(d))
-	w.mono += int64(d)
-	w.mu.Unlock()
+func (s *timedStaff) run(d time.Duration) {
+	s.mu.Lock()
+	s.clock.Add(int64(d))
+	s.mono += int64(d)
+	s.mu.Unlock()
 	// A single node would take this step for a clock jump, and would not advance its watermark by itself.
-	c := w.node.Clock()
-	c.Raise(store.Watermark{Resets: c.Read().Watermark.Resets, Time: w.clock.Load()})
-	w.pass(0)
+	c := s.node.Clock()
+	c.Raise(store.Watermark{Resets: c.Read().Watermark.Resets, Time: s.clock.Load()})
+	s.pass(0)
 }
 
 func TestClockJump_RevivesOnlyWhatWasValid(t *testing.T) {

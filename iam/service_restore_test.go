@@ -9,18 +9,18 @@ import (
 )
 
 // restore applies the record updates of a restore from a backup, and restarts the service.
-func (s *testIAM) restore(cluster string) {
-	s.t.Helper()
-	s.recoverDatabase(cluster)
-	s.Service = s.open(Config{Master: s.config.Master, Issuers: s.config.Issuers})
+func (ti *testIAM) restore(cluster string) {
+	ti.t.Helper()
+	ti.recoverDatabase(cluster)
+	ti.Service = ti.open(Config{Master: ti.config.Master, Issuers: ti.config.Issuers})
 }
 
 // recoverDatabase applies the same updates to a service that keeps running, with all its caches.
-func (s *testIAM) recoverDatabase(cluster string) {
-	s.t.Helper()
-	write := authz.ReservedWrite{At: s.now(), Records: RestoredRecords(cluster)}
-	if _, err := s.tenant.Commit(s.t.Context(), authz.Caller{Name: "test"}, write); err != nil {
-		s.t.Fatal(err)
+func (ti *testIAM) recoverDatabase(cluster string) {
+	ti.t.Helper()
+	write := authz.ReservedWrite{At: ti.now(), Records: RestoredRecords(cluster)}
+	if _, err := ti.tenant.Commit(ti.t.Context(), authz.Caller{Name: "test"}, write); err != nil {
+		ti.t.Fatal(err)
 	}
 }
 

@@ -30,7 +30,7 @@ type tableRow struct {
 	call     func(ctx context.Context) error
 }
 
-func (w *stage) rows(t *testing.T, rows []tableRow) {
+func (s *stage) rows(t *testing.T, rows []tableRow) {
 	t.Helper()
 	n := 0
 	for _, r := range rows {
@@ -38,7 +38,7 @@ func (w *stage) rows(t *testing.T, rows []tableRow) {
 			for i, roles := range []string{r.rejected, r.passes} {
 				for role := range strings.FieldsSeq(roles) {
 					n++
-					_, ctx := w.accountWith(t, fmt.Sprintf("row-%d", n), roleGrant{role, w.where(t, role, r.on)})
+					_, ctx := s.accountWith(t, fmt.Sprintf("row-%d", n), roleGrant{role, s.where(t, role, r.on)})
 					switch err := r.call(ctx); {
 					case i == 0 && codeOf(err) != "PermissionDenied":
 						t.Errorf("%s: %v, want a refusal", role, err)
@@ -48,7 +48,7 @@ func (w *stage) rows(t *testing.T, rows []tableRow) {
 				}
 			}
 			n++
-			_, ctx := w.accountWith(t, fmt.Sprintf("row-%d", n))
+			_, ctx := s.accountWith(t, fmt.Sprintf("row-%d", n))
 			if err := r.call(ctx); codeOf(err) != "PermissionDenied" {
 				t.Errorf("without any role: got %v, want PermissionDenied", err)
 			}
@@ -58,13 +58,13 @@ func (w *stage) rows(t *testing.T, rows []tableRow) {
 
 // where returns the resource on which to grant role. That is the given resource if the role can be granted
 // there, and otherwise a suitable ancestor.
-func (w *stage) where(t *testing.T, role string, on *pb.Resource) *pb.Resource {
+func (s *stage) where(t *testing.T, role string, on *pb.Resource) *pb.Resource {
 	t.Helper()
 	r, known := catalog.Shipped().Role(role)
-	path := []*pb.Resource{on, w.folder(), w.cloud(), w.organization()}
+	path := []*pb.Resource{on, s.folder(), s.cloud(), s.organization()}
 	switch on.GetKind() {
 	case core.FolderKind, core.CloudKind:
-		path = harness.Must(w.admin.ExplainAccess(w.ctx, &pb.ExplainAccessRequest{Permission: "viewer", Resource: on})).GetResourcePath()
+		path = harness.Must(s.admin.ExplainAccess(s.ctx, &pb.ExplainAccessRequest{Permission: "viewer", Resource: on})).GetResourcePath()
 	case core.OrganizationKind:
 		path = path[:1]
 	}
@@ -83,9 +83,9 @@ func fresh(prefix string) func() string {
 	return func() string { n++; return fmt.Sprintf("%s-%d", prefix, n) }
 }
 
-func (w *stage) newAccount(t *testing.T, name string) string {
+func (s *stage) newAccount(t *testing.T, name string) string {
 	t.Helper()
-	op := harness.Must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: w.FolderID, Name: name}))
+	op := harness.Must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: s.FolderID, Name: name}))
 	return response[*iamv1.ServiceAccount](t, op).GetId()
 }
 
@@ -303,18 +303,18 @@ func TestTable_Compute(t *testing.T) {
 
 // holds reports whether a subject that has role on the first folder has permission on an instance in
 // that folder.
-func (w *stage) holds(t *testing.T, role, permission string) bool {
+func (s *stage) holds(t *testing.T, role, permission string) bool {
 	t.Helper()
-	if w.known["role "+role] == "" {
-		id, _ := w.accountWith(t, "with."+strings.ReplaceAll(role, ".", "-"), roleGrant{role, w.folder()})
-		if w.known == nil {
-			w.known = map[string]string{}
+	if s.known["role "+role] == "" {
+		id, _ := s.accountWith(t, "with."+strings.ReplaceAll(role, ".", "-"), roleGrant{role, s.folder()})
+		if s.known == nil {
+			s.known = map[string]string{}
 		}
-		w.known["role "+role] = id
+		s.known["role "+role] = id
 	}
-	got := harness.Must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
-		Identity:   &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: w.known["role "+role]}},
-		Permission: permission, ResourcePath: []*pb.Resource{resource("compute.instance", "unregistered"), w.folder()}, Consistency: latestView(),
+	got := harness.Must(s.access.Authorize(s.service, &pb.AuthorizeRequest{
+		Identity:   &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: s.known["role "+role]}},
+		Permission: permission, ResourcePath: []*pb.Resource{resource("compute.instance", "unregistered"), s.folder()}, Consistency: latestView(),
 	}))
 	return got.GetDecision() == allowed
 }

@@ -24,9 +24,9 @@ import (
 
 // wantRecorded fails the test unless the audit trail records a call that was rejected because the caller
 // lacked the given permission on the given resource.
-func (w *stage) wantRecorded(t *testing.T, permission string, on *pb.Resource) {
+func (s *stage) wantRecorded(t *testing.T, permission string, on *pb.Resource) {
 	t.Helper()
-	page, err := w.engine.Audit(t.Context(), audit.Query{Limit: 1, Match: func(r *audit.Record) bool {
+	page, err := s.engine.Audit(t.Context(), audit.Query{Limit: 1, Match: func(r *audit.Record) bool {
 		var e core.Event
 		return r.Kind == audit.Rejected && strings.Contains(r.Message, permission) && json.Unmarshal(r.Event, &e) == nil &&
 			len(e.Path) > 0 && e.Path[0] == coreResource(on)
@@ -37,11 +37,11 @@ func (w *stage) wantRecorded(t *testing.T, permission string, on *pb.Resource) {
 }
 
 // auditEvents returns the audit events on a resource that the caller in ctx can see, as JSON objects.
-func (w *stage) auditEvents(t *testing.T, ctx context.Context, on *pb.Resource) []map[string]any {
+func (s *stage) auditEvents(t *testing.T, ctx context.Context, on *pb.Resource) []map[string]any {
 	t.Helper()
 	var all []map[string]any
 	for r := (&pb.ListAuditEventsRequest{Resource: on}); ; {
-		page := harness.Must(w.admin.ListAuditEvents(ctx, r))
+		page := harness.Must(s.admin.ListAuditEvents(ctx, r))
 		if !page.GetComplete() {
 			t.Errorf("got an incomplete page without the nodes %v, want a complete one", page.GetUnreachableNodeIds())
 		}

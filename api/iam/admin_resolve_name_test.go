@@ -22,9 +22,9 @@ const (
 )
 
 // wantName fails the test unless resolving a name gives want, which is an ID or the code of an error.
-func (w *stage) wantName(t *testing.T, ctx context.Context, kind, name, want string) {
+func (s *stage) wantName(t *testing.T, ctx context.Context, kind, name, want string) {
 	t.Helper()
-	r, err := w.admin.ResolveName(ctx, &pb.ResolveNameRequest{Kind: kind, Name: name})
+	r, err := s.admin.ResolveName(ctx, &pb.ResolveNameRequest{Kind: kind, Name: name})
 	got := r.GetId()
 	if err != nil {
 		got = status.Code(err).String()
@@ -34,27 +34,27 @@ func (w *stage) wantName(t *testing.T, ctx context.Context, kind, name, want str
 	}
 }
 
-func (w *stage) namedCloud(t *testing.T, name string) string {
+func (s *stage) namedCloud(t *testing.T, name string) string {
 	t.Helper()
-	op := harness.Must(resv1.NewCloudServiceClient(w.conn).Create(w.ctx, &resv1.CreateCloudRequest{OrganizationId: w.OrganizationID, Name: name}))
+	op := harness.Must(resv1.NewCloudServiceClient(s.conn).Create(s.ctx, &resv1.CreateCloudRequest{OrganizationId: s.OrganizationID, Name: name}))
 	return response[*resv1.Cloud](t, op).GetId()
 }
 
-func (w *stage) namedFolder(t *testing.T, cloud, name string) *pb.Resource {
+func (s *stage) namedFolder(t *testing.T, cloud, name string) *pb.Resource {
 	t.Helper()
-	op := harness.Must(resv1.NewFolderServiceClient(w.conn).Create(w.ctx, &resv1.CreateFolderRequest{CloudId: cloud, Name: name}))
+	op := harness.Must(resv1.NewFolderServiceClient(s.conn).Create(s.ctx, &resv1.CreateFolderRequest{CloudId: cloud, Name: name}))
 	return resource(core.FolderKind, response[*resv1.Folder](t, op).GetId())
 }
 
-func (w *stage) accountIn(t *testing.T, folder *pb.Resource, name string) string {
+func (s *stage) accountIn(t *testing.T, folder *pb.Resource, name string) string {
 	t.Helper()
-	op := harness.Must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{FolderId: folder.GetId(), Name: name}))
+	op := harness.Must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{FolderId: folder.GetId(), Name: name}))
 	return response[*iamv1.ServiceAccount](t, op).GetId()
 }
 
-func (w *stage) renameOrganization(t *testing.T, ctx context.Context, id, name string) {
+func (s *stage) renameOrganization(t *testing.T, ctx context.Context, id, name string) {
 	t.Helper()
-	harness.Must(orgv1.NewOrganizationServiceClient(w.conn).Update(ctx, &orgv1.UpdateOrganizationRequest{
+	harness.Must(orgv1.NewOrganizationServiceClient(s.conn).Update(ctx, &orgv1.UpdateOrganizationRequest{
 		OrganizationId: id, Name: name, UpdateMask: mask("name"),
 	}))
 }

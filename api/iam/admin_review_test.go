@@ -23,13 +23,13 @@ import (
 
 // review fetches all security findings, with the smallest possible page size. It returns one line per
 // finding, sorted, with the finding's kind, resource names and impersonator names.
-func (w *stage) review(t *testing.T, ctx context.Context, r *pb.ListFindingsRequest) []string {
+func (s *stage) review(t *testing.T, ctx context.Context, r *pb.ListFindingsRequest) []string {
 	t.Helper()
-	r.OrganizationId = w.OrganizationID
+	r.OrganizationId = s.OrganizationID
 	r.PageSize = 1
 	var lines []string
 	for isFirst := true; isFirst || r.GetPageToken() != ""; isFirst = false {
-		page := harness.Must(w.admin.ListFindings(ctx, r))
+		page := harness.Must(s.admin.ListFindings(ctx, r))
 		for _, f := range page.GetFindings() {
 			lines = append(lines, fmt.Sprint(f.GetKind(), " ", f.GetResourcePath()[0].GetName(), " ", mapSlice(f.GetImpersonators(), (*pb.NamedSubject).GetName)))
 		}
@@ -39,9 +39,9 @@ func (w *stage) review(t *testing.T, ctx context.Context, r *pb.ListFindingsRequ
 	return lines
 }
 
-func (w *stage) ownerName(t *testing.T) string {
+func (s *stage) ownerName(t *testing.T) string {
 	t.Helper()
-	return harness.Must(w.admin.GetCaller(w.ctx, &pb.GetCallerRequest{})).GetName()
+	return harness.Must(s.admin.GetCaller(s.ctx, &pb.GetCallerRequest{})).GetName()
 }
 
 // There are several ways to act as a service account. For each way, both the warning and the review must name

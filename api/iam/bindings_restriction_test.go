@@ -24,9 +24,9 @@ import (
 // escalation_boundary_test.go.
 
 // decides calls AccessService and reports whether an account has a permission on a resource.
-func (w *stage) decides(t *testing.T, account, permission string, on ...*pb.Resource) bool {
+func (s *stage) decides(t *testing.T, account, permission string, on ...*pb.Resource) bool {
 	t.Helper()
-	got := harness.Must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
+	got := harness.Must(s.access.Authorize(s.service, &pb.AuthorizeRequest{
 		Identity:   &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: account}},
 		Permission: permission, ResourcePath: on, Consistency: latestView(),
 	}))
@@ -185,10 +185,10 @@ func TestRestriction_ChangesTakeEffectAtOnce(t *testing.T) {
 }
 
 // bindSeen changes a binding on the first folder, and returns the consistency token.
-func (w *stage) bindSeen(t *testing.T, d *pb.AccessBindingDelta) string {
+func (s *stage) bindSeen(t *testing.T, d *pb.AccessBindingDelta) string {
 	t.Helper()
 	var header metadata.MD
-	_, err := w.admin.UpdateAccessBindings(w.ctx, &pb.UpdateAccessBindingsRequest{Resource: w.folder(), AccessBindingDeltas: []*pb.AccessBindingDelta{d}},
+	_, err := s.admin.UpdateAccessBindings(s.ctx, &pb.UpdateAccessBindingsRequest{Resource: s.folder(), AccessBindingDeltas: []*pb.AccessBindingDelta{d}},
 		grpc.Header(&header))
 	if err != nil {
 		t.Fatal(err)

@@ -175,9 +175,9 @@ func TestEscalation_RacingSuspensionAndRevocation(t *testing.T) {
 	}
 }
 
-func (w *stage) ownersOf(t *testing.T, on *pb.Resource) (ids []string) {
+func (s *stage) ownersOf(t *testing.T, on *pb.Resource) (ids []string) {
 	t.Helper()
-	for _, b := range harness.Must(w.admin.ListAccessBindings(w.ctx, &pb.ListAccessBindingsRequest{Resource: on})).GetAccessBindings() {
+	for _, b := range harness.Must(s.admin.ListAccessBindings(s.ctx, &pb.ListAccessBindingsRequest{Resource: on})).GetAccessBindings() {
 		if b.GetRoleId() == core.CloudOwner {
 			ids = append(ids, b.GetSubject().GetId())
 		}

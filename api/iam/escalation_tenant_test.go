@@ -115,7 +115,7 @@ func tenantMethods() map[string]protoreflect.MethodDescriptor {
 }
 
 // callTenant calls the method m for a tenant and returns its error or its response as text.
-func (w *stage) callTenant(t *testing.T, ctx context.Context, m protoreflect.MethodDescriptor, text, tenant string) string {
+func (s *stage) callTenant(t *testing.T, ctx context.Context, m protoreflect.MethodDescriptor, text, tenant string) string {
 	t.Helper()
 	name := string(m.Parent().FullName()) + "/" + string(m.Name())
 	r, reply := dynamicpb.NewMessage(m.Input()), dynamicpb.NewMessage(m.Output())
@@ -124,7 +124,7 @@ func (w *stage) callTenant(t *testing.T, ctx context.Context, m protoreflect.Met
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	stream, err := w.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: m.IsStreamingServer(), ClientStreams: m.IsStreamingClient()}, "/"+name)
+	stream, err := s.conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: m.IsStreamingServer(), ClientStreams: m.IsStreamingClient()}, "/"+name)
 	if err != nil {
 		return codeOf(err)
 	}

@@ -26,12 +26,12 @@ type attempt struct {
 	on         *pb.Resource
 }
 
-func (w *stage) run(t *testing.T, attempts []attempt) {
+func (s *stage) run(t *testing.T, attempts []attempt) {
 	t.Helper()
 	for _, a := range attempts {
 		t.Run(a.name, func(t *testing.T) {
 			wantDenied(t, a.call(a.mayNot), a.permission, a.on)
-			w.wantRecorded(t, a.permission, a.on)
+			s.wantRecorded(t, a.permission, a.on)
 			if err := a.call(a.may); err != nil {
 				t.Errorf("who may is refused, too: %v", err)
 			}
@@ -152,9 +152,9 @@ func TestEscalation_ByAccounts(t *testing.T) {
 }
 
 // robotOf creates a service account without roles and returns a context that calls as that account.
-func (w *stage) robotOf(t *testing.T, name string) context.Context {
+func (s *stage) robotOf(t *testing.T, name string) context.Context {
 	t.Helper()
-	_, ctx := w.accountWith(t, name)
+	_, ctx := s.accountWith(t, name)
 	return ctx
 }
 

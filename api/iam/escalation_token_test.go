@@ -37,7 +37,7 @@ type forger struct {
 }
 
 // forger returns a forger whose assertion is valid for key until the test modifies it.
-func (w *stage) forger(t *testing.T, key *credential.KeyFile) *forger {
+func (s *stage) forger(t *testing.T, key *credential.KeyFile) *forger {
 	t.Helper()
 	private, public := sharedKey()
 	block, _ := pem.Decode([]byte(private))
@@ -83,9 +83,9 @@ func (f *forger) sign(t *testing.T) string {
 	return text + "." + base64.RawURLEncoding.EncodeToString(signature)
 }
 
-func (w *stage) exchange(t *testing.T, jwt string) error {
+func (s *stage) exchange(t *testing.T, jwt string) error {
 	t.Helper()
-	return errorOf(w.tokens.Create(deadline(t), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}}))
+	return errorOf(s.tokens.Create(deadline(t), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_Jwt{Jwt: jwt}}))
 }
 
 func TestEscalation_ByAssertions(t *testing.T) {
@@ -135,8 +135,8 @@ func TestEscalation_ByAssertions(t *testing.T) {
 }
 
 // whoami makes a call that every authenticated caller is allowed to make, and returns its error.
-func (w *stage) whoami(ctx context.Context) error {
-	return errorOf(w.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "viewer"}))
+func (s *stage) whoami(ctx context.Context) error {
+	return errorOf(s.roles.Get(ctx, &iamv1.GetRoleRequest{RoleId: "viewer"}))
 }
 
 func TestEscalation_ByTokens(t *testing.T) {

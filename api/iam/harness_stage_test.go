@@ -74,7 +74,7 @@ func newStage(t *testing.T, node testnode.Backend, ahead *atomic.Int64, strict b
 	return w
 }
 
-func (w *stage) cloud() *pb.Resource { return resource(core.CloudKind, w.CloudID) }
+func (s *stage) cloud() *pb.Resource { return resource(core.CloudKind, s.CloudID) }
 
 func resource(kind, id string) *pb.Resource { return &pb.Resource{Kind: kind, Id: id} }
 
@@ -88,38 +88,38 @@ type roleGrant struct {
 
 // accountWith creates a service account in the first folder and grants it roles. It returns the account's
 // ID and a context for calls as that account.
-func (w *stage) accountWith(t *testing.T, name string, roles ...roleGrant) (id string, ctx context.Context) {
+func (s *stage) accountWith(t *testing.T, name string, roles ...roleGrant) (id string, ctx context.Context) {
 	t.Helper()
-	op := harness.Must(w.accounts.Create(w.ctx, &iamv1.CreateServiceAccountRequest{
-		FolderId: w.FolderID, Name: strings.ToLower(strings.ReplaceAll(name, ".", "-")),
+	op := harness.Must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{
+		FolderId: s.FolderID, Name: strings.ToLower(strings.ReplaceAll(name, ".", "-")),
 	}))
 	id = response[*iamv1.ServiceAccount](t, op).GetId()
 	for _, g := range roles {
-		harness.Must(w.bind(w.ctx, g.on, plusBinding(g.role, "serviceAccount", id)))
+		harness.Must(s.bind(s.ctx, g.on, plusBinding(g.role, "serviceAccount", id)))
 	}
-	return id, w.as(t, w.token(t, w.newKey(t, id)))
+	return id, s.as(t, s.token(t, s.newKey(t, id)))
 }
 
 // computeRegistrar creates a service account with roles that may also register resources of the compute
 // service. It returns the account's ID and a context for calls as that account.
-func (w *stage) computeRegistrar(t *testing.T, name string, roles ...roleGrant) (id string, ctx context.Context) {
+func (s *stage) computeRegistrar(t *testing.T, name string, roles ...roleGrant) (id string, ctx context.Context) {
 	t.Helper()
-	id, ctx = w.accountWith(t, name, roles...)
-	harness.Must(w.admin.AddRegistrar(w.ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: id}}))
+	id, ctx = s.accountWith(t, name, roles...)
+	harness.Must(s.admin.AddRegistrar(s.ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: id}}))
 	return id, ctx
 }
 
 // newKey creates an authorized key for a service account.
-func (w *stage) newKey(t *testing.T, account string) *credential.KeyFile {
+func (s *stage) newKey(t *testing.T, account string) *credential.KeyFile {
 	t.Helper()
 	private, public := sharedKey()
-	k := harness.Must(w.admin.AddKey(w.ctx, &pb.AddKeyRequest{ServiceAccountId: account, PublicKey: public}))
+	k := harness.Must(s.admin.AddKey(s.ctx, &pb.AddKeyRequest{ServiceAccountId: account, PublicKey: public}))
 	return keyFile(k.GetKeyId(), account, private)
 }
 
 // bind applies deltas to the access bindings of a resource of any kind.
-func (w *stage) bind(ctx context.Context, on *pb.Resource, deltas ...*pb.AccessBindingDelta) (*pb.UpdateAccessBindingsResponse, error) {
-	return w.admin.UpdateAccessBindings(ctx, &pb.UpdateAccessBindingsRequest{Resource: on, AccessBindingDeltas: deltas})
+func (s *stage) bind(ctx context.Context, on *pb.Resource, deltas ...*pb.AccessBindingDelta) (*pb.UpdateAccessBindingsResponse, error) {
+	return s.admin.UpdateAccessBindings(ctx, &pb.UpdateAccessBindingsRequest{Resource: on, AccessBindingDeltas: deltas})
 }
 
 func plusBinding(role, typ, id string) *pb.AccessBindingDelta {
@@ -140,12 +140,12 @@ func vendorDeltas(role, id string) []*access.AccessBindingDelta {
 }
 
 // join adds service accounts to a group.
-func (w *stage) join(ctx context.Context, group string, accounts ...string) error {
+func (s *stage) join(ctx context.Context, group string, accounts ...string) error {
 	r := &orgv1.UpdateGroupMembersRequest{GroupId: group}
 	for _, id := range accounts {
 		r.MemberDeltas = append(r.MemberDeltas, &orgv1.MemberDelta{Action: orgv1.MemberDelta_ADD, SubjectId: id})
 	}
-	_, err := w.groups.UpdateMembers(ctx, r)
+	_, err := s.groups.UpdateMembers(ctx, r)
 	return err
 }
 
@@ -158,15 +158,15 @@ type otherOrganization struct {
 }
 
 // neighbor creates another organization, in which no subject of the first one has a role.
-func (w *stage) neighbor(t *testing.T) *otherOrganization {
+func (s *stage) neighbor(t *testing.T) *otherOrganization {
 	t.Helper()
 	private, public := sharedKey()
-	made := harness.Must(w.admin.CreateOrganization(w.ctx, &pb.CreateOrganizationRequest{Name: "two", PublicKey: public}))
+	made := harness.Must(s.admin.CreateOrganization(s.ctx, &pb.CreateOrganizationRequest{Name: "two", PublicKey: public}))
 	a := &otherOrganization{organization: made.GetOrganizationId(), cloud: made.GetCloudId(), folder: made.GetFolderId(), account: made.GetServiceAccountId()}
-	a.ctx = w.as(t, w.token(t, keyFile(made.GetKeyId(), a.account, private)))
-	a.group = response[*orgv1.Group](t, harness.Must(w.groups.Create(a.ctx, &orgv1.CreateGroupRequest{OrganizationId: a.organization, Name: "two"}))).GetId()
-	a.user = harness.Must(w.admin.AddUser(a.ctx, &pb.AddUserRequest{OrganizationId: a.organization, Login: "two"})).GetUser().GetId()
-	a.role = harness.Must(w.admin.CreateRole(a.ctx,
+	a.ctx = s.as(t, s.token(t, keyFile(made.GetKeyId(), a.account, private)))
+	a.group = response[*orgv1.Group](t, harness.Must(s.groups.Create(a.ctx, &orgv1.CreateGroupRequest{OrganizationId: a.organization, Name: "two"}))).GetId()
+	a.user = harness.Must(s.admin.AddUser(a.ctx, &pb.AddUserRequest{OrganizationId: a.organization, Login: "two"})).GetUser().GetId()
+	a.role = harness.Must(s.admin.CreateRole(a.ctx,
 		&pb.CreateRoleRequest{OrganizationId: a.organization, Name: "two", Permissions: []string{"compute.instances.get"}})).GetRole().GetId()
 	return a
 }

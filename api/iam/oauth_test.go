@@ -41,36 +41,36 @@ func openTokens(t *testing.T) *tokenSite {
 	return w
 }
 
-func (w *tokenSite) provide(t *testing.T, issuer string) {
+func (s *tokenSite) provide(t *testing.T, issuer string) {
 	t.Helper()
-	call := &core.Call{Token: w.token(t, w.key)}
-	if _, err := w.iam.SetProvider(deadline(t), call, w.federation, core.Provider{Issuer: issuer, ClientIDs: []string{"pemba"}}); err != nil {
+	call := &core.Call{Token: s.token(t, s.key)}
+	if _, err := s.iam.SetProvider(deadline(t), call, s.federation, core.Provider{Issuer: issuer, ClientIDs: []string{"pemba"}}); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func (w *tokenSite) idToken(change map[string]any) string {
+func (s *tokenSite) idToken(change map[string]any) string {
 	claims := map[string]any{"aud": "pemba", "sub": "ann", "exp": time.Now().Add(time.Hour).Unix()}
 	maps.Copy(claims, change)
-	return w.issuer.Token(claims)
+	return s.issuer.Token(claims)
 }
 
 // exchange returns the parameters of a token exchange for the user ann, with change applied.
-func (w *tokenSite) exchange(change url.Values) url.Values {
-	form := url.Values{"grant_type": {grantExchange}, "subject_token": {w.idToken(nil)}, "subject_token_type": {typeIDToken}, "audience": {w.federation}}
+func (s *tokenSite) exchange(change url.Values) url.Values {
+	form := url.Values{"grant_type": {grantExchange}, "subject_token": {s.idToken(nil)}, "subject_token_type": {typeIDToken}, "audience": {s.federation}}
 	maps.Copy(form, change)
 	return form
 }
 
 // post sends a request and decodes the reply.
-func (w *tokenSite) post(t *testing.T, body string) (status int, reply map[string]any) {
+func (s *tokenSite) post(t *testing.T, body string) (status int, reply map[string]any) {
 	t.Helper()
-	return w.postBody(t, strings.NewReader(body))
+	return s.postBody(t, strings.NewReader(body))
 }
 
-func (w *tokenSite) postBody(t *testing.T, body io.Reader) (status int, reply map[string]any) {
+func (s *tokenSite) postBody(t *testing.T, body io.Reader) (status int, reply map[string]any) {
 	t.Helper()
-	r, err := http.Post(w.url, "application/x-www-form-urlencoded", body)
+	r, err := http.Post(s.url, "application/x-www-form-urlencoded", body)
 	if err != nil {
 		t.Fatal(err)
 	}

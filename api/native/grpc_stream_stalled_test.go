@@ -70,7 +70,7 @@ func TestShutdown_DoesNotWaitForIdleClients(t *testing.T) {
 // A brokenImport is an import stream whose Recv method panics.
 type brokenImport struct{ importStream }
 
-func (s *brokenImport) Recv() (*pembav1.ImportRequest, error) { panic("hostile") }
+func (b *brokenImport) Recv() (*pembav1.ImportRequest, error) { panic("hostile") }
 
 // The batches of an import are received in a separate goroutine, whose panics the guard cannot recover.
 // Such a panic must end only that import, and not the process.

@@ -45,10 +45,10 @@ type threeNodes struct {
 	gates map[string]*sync.RWMutex
 }
 
-func (t *threeNodes) Discover(_ context.Context, name string) ([]cluster.NodeInfo, error) {
-	t.mu.Lock()
-	n := t.nodes[name]
-	t.mu.Unlock()
+func (tn *threeNodes) Discover(_ context.Context, name string) ([]cluster.NodeInfo, error) {
+	tn.mu.Lock()
+	n := tn.nodes[name]
+	tn.mu.Unlock()
 	if n == nil {
 		return nil, errors.New("not there yet")
 	}
@@ -84,10 +84,10 @@ func newThreeNodes(t *testing.T) *threeNodes {
 }
 
 // pick returns the leader and the name of a follower.
-func (c *threeNodes) pick(t *testing.T) (leader *cluster.Node, other string) {
+func (tn *threeNodes) pick(t *testing.T) (leader *cluster.Node, other string) {
 	t.Helper()
 	for ctx := harness.Context(t); ctx.Err() == nil; {
-		for name, n := range c.nodes {
+		for name, n := range tn.nodes {
 			if n.Status().State == "Leader" {
 				leader = n
 			} else {
@@ -104,12 +104,12 @@ func (c *threeNodes) pick(t *testing.T) (leader *cluster.Node, other string) {
 }
 
 // sameState checks that all nodes eventually have the same data.
-func (c *threeNodes) sameState(t *testing.T) {
+func (tn *threeNodes) sameState(t *testing.T) {
 	t.Helper()
 	var states []string
 	for ctx := harness.Context(t); ctx.Err() == nil; <-time.After(20 * time.Millisecond) {
 		states = nil
-		for _, n := range c.nodes {
+		for _, n := range tn.nodes {
 			at, sum := n.Store().Hash()
 			states = append(states, fmt.Sprintf("%d %x", at, sum))
 		}

@@ -79,12 +79,12 @@ func newImporter() *importer {
 
 var errGone = status.Error(codes.Unavailable, "gone")
 
-func (s *importer) Import(stream grpc.BidiStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
+func (im *importer) Import(stream grpc.BidiStreamingServer[pb.ImportRequest, pb.ImportResponse]) error {
 	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
-	id, durable, err := s.begin(first.GetStart())
+	id, durable, err := im.begin(first.GetStart())
 	if err != nil {
 		return err
 	}
@@ -99,53 +99,53 @@ func (s *importer) Import(stream grpc.BidiStreamingServer[pb.ImportRequest, pb.I
 		if err != nil {
 			return err
 		}
-		if err := s.take(id, durable, request.GetBatch()); err != nil {
+		if err := im.take(id, durable, request.GetBatch()); err != nil {
 			return err
 		}
 		durable = request.GetBatch().GetSequence()
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.progress, id)
-	if s.losing > 0 {
-		s.losing--
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	delete(im.progress, id)
+	if im.losing > 0 {
+		im.losing--
 		return errGone
 	}
 	return stream.Send(&pb.ImportResponse{DurableSequence: durable, ConsistencyToken: fmt.Sprint("t", durable), Complete: true})
 }
 
-func (s *importer) ReadSchema(context.Context, *pb.ReadSchemaRequest) (*pb.ReadSchemaResponse, error) {
-	if s.recreated {
+func (im *importer) ReadSchema(context.Context, *pb.ReadSchemaRequest) (*pb.ReadSchemaResponse, error) {
+	if im.recreated {
 		return nil, status.Error(codes.InvalidArgument, "the token is of another tenant")
 	}
 	return &pb.ReadSchemaResponse{}, nil
 }
 
-func (s *importer) begin(start *pb.ImportStart) (id string, durable uint64, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.starts = append(s.starts, start)
-	if s.dead && s.breakAt < 0 {
+func (im *importer) begin(start *pb.ImportStart) (id string, durable uint64, err error) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	im.starts = append(im.starts, start)
+	if im.dead && im.breakAt < 0 {
 		return "", 0, errGone
 	}
 	if !start.GetResume() {
-		delete(s.progress, start.GetImportId())
+		delete(im.progress, start.GetImportId())
 	}
-	return start.GetImportId(), s.progress[start.GetImportId()], nil
+	return start.GetImportId(), im.progress[start.GetImportId()], nil
 }
 
 // take stores a batch. The batch must follow the last durable one, and must not change a tuple twice.
-func (s *importer) take(id string, durable uint64, b *pb.ImportBatch) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.batches = append(s.batches, b)
-	broken := len(s.batches) == s.breakAt
+func (im *importer) take(id string, durable uint64, b *pb.ImportBatch) error {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	im.batches = append(im.batches, b)
+	broken := len(im.batches) == im.breakAt
 	if broken {
-		s.breakAt = -1
-		if s.forgets {
-			defer clear(s.progress)
+		im.breakAt = -1
+		if im.forgets {
+			defer clear(im.progress)
 		}
-		if !s.written {
+		if !im.written {
 			return errGone
 		}
 	}
@@ -159,9 +159,9 @@ func (s *importer) take(id string, durable uint64, b *pb.ImportBatch) error {
 			return status.Errorf(codes.InvalidArgument, "batch.tuples[%d] comes twice", i)
 		}
 		keys[t.Key().String()] = true
-		s.stored[t.Key().String()] = t.String()
+		im.stored[t.Key().String()] = t.String()
 	}
-	s.progress[id] = b.GetSequence()
+	im.progress[id] = b.GetSequence()
 	if broken {
 		return errGone
 	}

@@ -26,10 +26,10 @@ type threeProcesses struct {
 	nodes      [3]*process.Node
 }
 
-func (c *threeProcesses) start(i int) {
+func (p *threeProcesses) start(i int) {
 	id := fmt.Sprint("n", i)
-	c.nodes[i] = process.StartNode(c.t, exec.Command("pemba", "serve", "--node-id", id, "--data-dir", filepath.Join(c.dir, id),
-		"--listen", c.addr[i], "--raft-addr", c.raft[i], "--join", strings.Join(c.addr[:], ","), "--bootstrap-expect", "3"))
+	p.nodes[i] = process.StartNode(p.t, exec.Command("pemba", "serve", "--node-id", id, "--data-dir", filepath.Join(p.dir, id),
+		"--listen", p.addr[i], "--raft-addr", p.raft[i], "--join", strings.Join(p.addr[:], ","), "--bootstrap-expect", "3"))
 }
 
 // Each node is killed once, which includes the leader. Several writers and a reader of changes use all nodes.

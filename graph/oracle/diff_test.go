@@ -39,13 +39,13 @@ func claims(old, new *schema.Schema, changes []schema.Change) map[kind]claim {
 }
 
 // broken describes how an old and a new value contradict the claim, or returns "" if they do not.
-func (s claim) broken(old, new oracle.Value) string {
+func (c claim) broken(old, new oracle.Value) string {
 	switch {
-	case !s.named && old != new:
+	case !c.named && old != new:
 		return "it is not named"
-	case !s.gain && oracletest.Rank[new] > oracletest.Rank[old]:
+	case !c.gain && oracletest.Rank[new] > oracletest.Rank[old]:
 		return "nobody should gain it"
-	case !s.lose && oracletest.Rank[new] < oracletest.Rank[old]:
+	case !c.lose && oracletest.Rank[new] < oracletest.Rank[old]:
 		return "nobody should lose it"
 	}
 	return ""

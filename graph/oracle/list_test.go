@@ -267,7 +267,7 @@ type lists struct{ objects, subjects [oracle.Allowed + 1]int }
 
 // compare compares lists with Check: the objects for each permission, and the
 // subjects of a random type on one object of each type.
-func (n *lists) compare(w *world) {
+func (l *lists) compare(w *world) {
 	rev := uint64(2 + w.Rand.IntN(len(w.Entries)-1))
 	v, base := oracletest.ViewOf(w.T, w.Store, rev), random.Query(w.Rand, w.Schema)
 	table := w.Solve(rev, &base)
@@ -279,13 +279,13 @@ func (n *lists) compare(w *world) {
 			if why := c.contradictsTable(table, w.Graph, v); why != "" {
 				w.T.Fatalf("seed %d, revision %d, objects: %s\n%s", w.Seed, rev, why, wrongList(testCase.wrongObjects).reduced(w.T, c))
 			}
-			count(&n.objects, objectsOf(q), w.Graph, v)
+			count(&l.objects, objectsOf(q), w.Graph, v)
 			c.query.Object = pick(w.Rand, append(random.Objects(d.Name), q.Object))
 			c.query.Subjects = []tuple.Subject{w.kind()}
 			if why := c.wrongSubjects(w.Graph, v); why != "" {
 				w.T.Fatalf("seed %d, revision %d, subjects: %s\n%s", w.Seed, rev, why, wrongList(testCase.wrongSubjects).reduced(w.T, c))
 			}
-			count(&n.subjects, subjectsOf(c.query), w.Graph, v)
+			count(&l.subjects, subjectsOf(c.query), w.Graph, v)
 		}
 	}
 }

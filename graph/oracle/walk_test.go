@@ -20,21 +20,21 @@ type tally struct {
 	undecided int // results that depend on their own negation
 }
 
-func (c *tally) total() int {
+func (t *tally) total() int {
 	n := 0
-	for _, v := range c.values {
+	for _, v := range t.values {
 		n += v
 	}
 	return n
 }
 
-func (c *tally) share(v oracle.Value) float64 {
-	return 100 * float64(c.values[v]) / float64(max(1, c.total()))
+func (t *tally) share(v oracle.Value) float64 {
+	return 100 * float64(t.values[v]) / float64(max(1, t.total()))
 }
 
-func (c *tally) String() string {
+func (t *tally) String() string {
 	return fmt.Sprintf("%d questions: %.1f %% allowed, %.1f %% denied, %.1f %% conditional, %.1f %% error; %d undecided",
-		c.total(), c.share(oracle.Allowed), c.share(oracle.Denied), c.share(oracle.Conditional), c.share(oracle.Failed), c.undecided)
+		t.total(), t.share(oracle.Allowed), t.share(oracle.Denied), t.share(oracle.Conditional), t.share(oracle.Failed), t.undecided)
 }
 
 func TestOracle_WalkAgrees(t *testing.T) {

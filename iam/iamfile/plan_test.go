@@ -191,8 +191,8 @@ func (twoOrganizations) Bindings(_ context.Context, on *Node) ([]iam.Binding, er
 	return []iam.Binding{{RoleID: on.ID + "/reader", Subject: user("eve")}}, nil
 }
 
-func (s twoOrganizations) Credentials(context.Context, *Node) ([]*Credential, error) {
-	return nil, s.credentialsErr
+func (o twoOrganizations) Credentials(context.Context, *Node) ([]*Credential, error) {
+	return nil, o.credentialsErr
 }
 
 func TestNewPlan_KeepsGrantedRolesInEveryOrganization(t *testing.T) {

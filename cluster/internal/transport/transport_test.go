@@ -89,9 +89,9 @@ type appendRecorder struct {
 	requests []string
 }
 
-func (f *appendRecorder) AppendEntries(id raft.ServerID, _ raft.ServerAddress, r *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	f.requests = append(f.requests, fmt.Sprintf("%d after %d/%d commit %d", len(r.Entries), r.PrevLogEntry, r.PrevLogTerm, r.LeaderCommitIndex))
-	resp.ID, resp.Success = []byte(id), r.PrevLogEntry < f.until
+func (a *appendRecorder) AppendEntries(id raft.ServerID, _ raft.ServerAddress, r *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	a.requests = append(a.requests, fmt.Sprintf("%d after %d/%d commit %d", len(r.Entries), r.PrevLogEntry, r.PrevLogTerm, r.LeaderCommitIndex))
+	resp.ID, resp.Success = []byte(id), r.PrevLogEntry < a.until
 	resp.LastLog = r.PrevLogEntry + uint64(len(r.Entries))
 	return nil
 }

@@ -26,11 +26,11 @@ type faultyImport struct {
 
 func (faultyImport) CloseSend() error { return nil }
 
-func (s faultyImport) RecvMsg(m any) error {
-	if err := s.ClientStream.RecvMsg(m); err != nil {
+func (f faultyImport) RecvMsg(m any) error {
+	if err := f.ClientStream.RecvMsg(m); err != nil {
 		return err
 	}
-	return s.fail(m.(*pb.ImportResponse))
+	return f.fail(m.(*pb.ImportResponse))
 }
 
 // openWithLostResponse returns a client whose first import stream breaks instead of acknowledging the

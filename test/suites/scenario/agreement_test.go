@@ -51,8 +51,8 @@ type verbResult struct {
 	failed   bool
 }
 
-func (x verbResult) String() string {
-	return fmt.Sprintf("%v %v failed=%v", x.decision, x.missing, x.failed)
+func (r verbResult) String() string {
+	return fmt.Sprintf("%v %v failed=%v", r.decision, r.missing, r.failed)
 }
 
 func agree(t *testing.T, q *graph.Query, verb string, a graph.Result, err error, got verbResult) {
