@@ -217,7 +217,9 @@ func (f *Follower) register(ctx context.Context, request syncclient.RegisterRequ
 		// when the sync is removed.
 		return client.SyncFence{}, otherDatabaseError(name)
 	}
-	request.Name, request.AllowNewSource = name, isFirst && f.config.AllowNewDatabase
+
+	request.Name = name
+	request.AllowNewSource = isFirst && f.config.AllowNewDatabase
 	fence, err := syncclient.New(f.client).Register(ctx, request)
 	// A conflict is not fatal. The next attempt omits the shape that another sync has just taken.
 	isFatal := isFirst && isPermanent(err) && !hasReason(err, client.ReasonSyncConflict)

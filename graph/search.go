@@ -121,7 +121,8 @@ func (w *walk) canUseSearch() bool {
 // search runs the union search with index s, starting at the object. It returns false if the subjects are in
 // too many groups. The caller must then fall back to the walk.
 func (w *walk) search(s int32, object store.ObjectID) (out value, ok bool) {
-	depth, q := w.depth, &w.shortcut.visits
+	depth := w.depth
+	q := &w.shortcut.visits
 	out = value{truth: denied}
 	q.reset()
 	q.add(visit{search: s, object: object, depth: int32(depth)}, w.g.thresholds.MaxSmallVisits)
