@@ -198,41 +198,8 @@ func (b *benchRun) close() {
 // the error together with a partial report, unless nothing useful was measured.
 func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	options := b.options
-	report := &bench.Report{
-		Time:        time.Now().UTC(),
-		Commit:      bench.Commit(),
-		Machine:     bench.ThisMachine(),
-		Server:      b.server,
-		Addrs:       b.addrs,
-		Op:          bench.Op(options.ops[0]),
-		Order:       options.order,
-		Skew:        options.skew(),
-		Consistency: options.consistency,
-		Connections: options.connectionsPerAddress(),
-		Rate:        options.rate,
-		Batch:       options.batch,
-		InFlight:    options.inFlight,
-		Mix:         b.mix.String(),
-		Installed:   b.installed,
-	}
-	if report.Order == 0 {
-		report.Order = uint64(time.Now().UnixNano())
-	}
-
-	load := bench.Load{
-		Conns:    b.conns,
-		Merging:  b.merging,
-		Mix:      b.mix,
-		Duration: options.duration,
-		Rate:     options.rate,
-		Batch:    options.batch,
-		InFlight: options.inFlight,
-		Tenant:   b.env.Tenant,
-		Verify:   options.verify,
-		Timeout:  b.env.Timeout,
-		Retry:    len(b.addrs) > 1,
-		Scratch:  b.scratch,
-	}
+	report := b.newReport()
+	load := b.newLoad()
 
 	if b.population != nil {
 		report.Population = b.population.Plan()
@@ -278,6 +245,51 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	}
 	report.Summary = summary(report)
 	return report, err
+}
+
+// newReport returns a report that has the settings of the run, but no results yet.
+func (b *benchRun) newReport() *bench.Report {
+	options := b.options
+	report := &bench.Report{
+		Time:        time.Now().UTC(),
+		Commit:      bench.Commit(),
+		Machine:     bench.ThisMachine(),
+		Server:      b.server,
+		Addrs:       b.addrs,
+		Op:          bench.Op(options.ops[0]),
+		Order:       options.order,
+		Skew:        options.skew(),
+		Consistency: options.consistency,
+		Connections: options.connectionsPerAddress(),
+		Rate:        options.rate,
+		Batch:       options.batch,
+		InFlight:    options.inFlight,
+		Mix:         b.mix.String(),
+		Installed:   b.installed,
+	}
+	if report.Order == 0 {
+		report.Order = uint64(time.Now().UnixNano())
+	}
+	return report
+}
+
+// newLoad returns the load to generate. The caller adds its queries and its consistency mode.
+func (b *benchRun) newLoad() bench.Load {
+	options := b.options
+	return bench.Load{
+		Conns:    b.conns,
+		Merging:  b.merging,
+		Mix:      b.mix,
+		Duration: options.duration,
+		Rate:     options.rate,
+		Batch:    options.batch,
+		InFlight: options.inFlight,
+		Tenant:   b.env.Tenant,
+		Verify:   options.verify,
+		Timeout:  b.env.Timeout,
+		Retry:    len(b.addrs) > 1,
+		Scratch:  b.scratch,
+	}
 }
 
 // run runs the capacity search or the series that the flags select, and adds the results to report.
