@@ -47,7 +47,7 @@ func TestText_NamesGoFilesThatExist(t *testing.T) {
 	}
 }
 
-// treeFiles returns the paths of the repository's files. Unlike sources, it includes tools, workflows and test data.
+// treeFiles returns the paths of the repository's files. Unlike sources, it includes workflows and test data.
 func treeFiles(t *testing.T) []string {
 	t.Helper()
 	var files []string

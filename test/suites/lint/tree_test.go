@@ -21,8 +21,8 @@ const root = "../../.."
 // module is the product's module path.
 const module = "github.com/pemba-authz/pemba"
 
-// otherModules lists the directories of nested Go modules, which are not part of the product.
-var otherModules = []string{"bench/peers", "api/iam/sdktest", "examples/instancegroups"}
+// outsideProduct lists the directories of the build tools and of the Go modules for tests and examples.
+var outsideProduct = []string{"bench/peers", "api/iam/sdktest", "examples/instancegroups", "tools"}
 
 // A goFile is one parsed file of the product's module.
 type goFile struct {
@@ -95,7 +95,7 @@ func goFiles(t *testing.T) []goFile {
 	var files []goFile
 	fset := token.NewFileSet()
 	sources(t, func(path string) {
-		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") || within(path, otherModules) || strings.HasPrefix(path, "tools/") {
+		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") || within(path, outsideProduct) {
 			return
 		}
 		parsed, err := parser.ParseFile(fset, filepath.Join(root, path), nil, parser.ParseComments)
