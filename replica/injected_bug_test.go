@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/test/harness"
 )
 
-// TestHistory_CatchesBug makes the server lose one change in 10,000. Comparing decisions must detect that,
+// TestHistory_CatchesBug makes the server lose one change in 1,000. Comparing decisions must detect that,
 // and so must the tuple count that a running replica checks.
 func TestHistory_CatchesBug(t *testing.T) {
 	if os.Getenv("PEMBA_SIM") == "" {
