@@ -29,6 +29,16 @@ def current_process() -> Process:
     return _current
 
 
+def is_exiting(thread: threading.Thread) -> bool:
+    """Reports whether a thread that Python considers finished still exists. It works only on Linux, and returns False elsewhere.
+
+    Such a thread may be freeing its OpenSSL state, which it does under a global lock. If the application forked at that moment, the
+    lock would stay held in the child, and the child's TLS handshakes would hang.
+    """
+    is_greenlet = thread.native_id == threading.get_native_id()
+    return not is_greenlet and os.path.exists(f"/proc/self/task/{thread.native_id}")
+
+
 def _enter_child() -> None:
     """Detaches a forked child from its parent's connections, by pointing their file descriptors at an unconnected socket.
 

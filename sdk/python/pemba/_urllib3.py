@@ -21,7 +21,7 @@ from urllib.parse import urlsplit
 import urllib3
 
 from ._io import IO, KEEPALIVE, POLL_INTERVAL, Attempt, Node, Response, closed_error, current_attempt
-from ._process import current_process
+from ._process import current_process, is_exiting
 
 # The maximum number of idle connections to one node. Active connections are not limited, because each watch holds one indefinitely.
 _MAX_IDLE = 100
@@ -30,6 +30,9 @@ _MAX_IDLE = 100
 _MAX_WRITE = 16 << 10
 
 _MAX_READ = 64 << 10
+
+# How often to check whether a finished thread has exited, in seconds.
+_EXIT_POLL_INTERVAL = 0.0001
 
 
 class BlockingIO(IO):
@@ -71,6 +74,8 @@ class BlockingIO(IO):
         async def join() -> None:
             if thread.is_alive():
                 thread.join()
+            while is_exiting(thread):
+                time.sleep(_EXIT_POLL_INTERVAL)
 
         thread = threading.Thread(target=contextvars.copy_context().run, args=[run], name="pemba-hedge", daemon=True)
         try:
@@ -225,6 +230,8 @@ class _HTTPConnection(urllib3.connection.HTTPConnection):
         try:
             while thread.is_alive():
                 thread.join(_next_wait(attempt))
+            while is_exiting(thread):
+                time.sleep(min(_next_wait(attempt), _EXIT_POLL_INTERVAL))
         except BaseException:
             is_abandoned = True
             raise

@@ -1,6 +1,8 @@
 import asyncio
+import ctypes
 import functools
 import multiprocessing
+import socket
 import subprocess
 import sys
 import threading
@@ -58,6 +60,27 @@ def test_a_fork_while_another_thread_holds_the_lock(kind):
         assert succeeds_in_children(lambda: gets_own_results(client, "eve"))
     finally:
         is_done.set()
+
+
+# An exiting thread holds a lock of OpenSSL, which a child would inherit if the application forked right after the call.
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+def test_a_call_leaves_no_exiting_thread(monkeypatch):
+    # Make the connecting thread slow to exit, with a thread-local value whose destructor is usleep.
+    libc = ctypes.CDLL(None)
+    key = ctypes.c_uint()
+    assert libc.pthread_key_create(ctypes.byref(key), libc.usleep) == 0
+    tasks = []
+    getaddrinfo = socket.getaddrinfo
+
+    def resolve(*args):
+        libc.pthread_setspecific(key, ctypes.c_void_p(300_000))
+        tasks.append(Path(f"/proc/self/task/{threading.get_native_id()}"))
+        return getaddrinfo(*args)
+
+    monkeypatch.setattr(socket, "getaddrinfo", resolve)
+
+    assert connect(pemba.Client).check(opens("ann"))
+    assert tasks and not any(task.exists() for task in tasks)
 
 
 def test_a_fork_in_a_running_event_loop():
