@@ -74,7 +74,10 @@ class BlockingIO(IO):
         async def join() -> None:
             if thread.is_alive():
                 thread.join()
-            while is_exiting(thread):
+
+            # Limit the wait, because the thread may have exited long ago, and another thread may now have its ID.
+            deadline = time.monotonic() + 1.0
+            while is_exiting(thread) and time.monotonic() < deadline:
                 time.sleep(_EXIT_POLL_INTERVAL)
 
         thread = threading.Thread(target=contextvars.copy_context().run, args=[run], name="pemba-hedge", daemon=True)
