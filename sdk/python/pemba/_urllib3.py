@@ -102,9 +102,13 @@ class BlockingIO(IO):
         return self._pools
 
     def _new_pool(self, node: Node) -> Any:
-        options: dict[str, Any] = {"ssl_context": _TLS(self.tls_context(node), node)} if node.url.startswith("https:") else {}
         # Without these options, urllib3 leaves Nagle's algorithm on for a proxy.
-        options["socket_options"] = _HTTPConnection.default_socket_options
+        options: dict[str, Any] = {"socket_options": _HTTPConnection.default_socket_options}
+        if node.url.startswith("https:"):
+            options["ssl_context"] = _TLS(self.tls_context(node), node)
+            # By default, Debian's build of urllib3 adds the system's CAs to the context, even if the application trusts only its own CA.
+            options["ca_certs"] = None
+
         manager: Any = urllib3.ProxyManager(node.proxy.url, proxy_headers=node.proxy.headers, **options) if node.proxy else urllib3.PoolManager(**options)
         manager.pool_classes_by_scheme = {"http": _HTTPPool, "https": _HTTPSPool}
         return manager.connection_from_url(node.url)

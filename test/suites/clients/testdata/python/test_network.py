@@ -301,3 +301,9 @@ def test_a_page_of_subjects_that_is_too_large_for_one_document(kind, serve):
 def test_a_review_that_is_too_large_for_one_document(kind, serve):
     lines = response(b'{"result": {"consistencyToken": "t", "rows": [1]}}\n{"result": {"consistencyToken": "", "rows": [2]}}\n')
     assert wait(connect(kind, serve(TOO_LARGE, lines)[0]).review("all")) == {"consistencyToken": "t", "rows": [1, 2]}
+
+
+def test_a_connection_adds_no_cas_to_the_tls_context(kind):
+    context = ssl.create_default_context(cafile=os.environ["SSL_CERT_FILE"])
+    assert wait(connect(kind, tls=context).check(opens("ann")))
+    assert context.cert_store_stats()["x509"] == 1
