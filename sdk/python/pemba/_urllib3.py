@@ -126,6 +126,10 @@ class _TLS:
     def wrap_socket(self, socket: Any, server_hostname: str | None = None) -> ssl.SSLSocket:
         return self._context.wrap_socket(socket, server_hostname=server_hostname or self._host)
 
+    def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, server_hostname: str | None = None) -> ssl.SSLObject:
+        """Takes the place of wrap_socket if the connection to the proxy also uses TLS."""
+        return self._context.wrap_bio(incoming, outgoing, server_hostname=server_hostname or self._host)
+
 
 class _Pools:
     """The connections of one client in one process."""

@@ -41,7 +41,7 @@ func TestPython(t *testing.T) {
 	secure := process.StartNode(t, process.Pemba(t, "serve", "--data-dir", filepath.Join(t.TempDir(), "data"), "--load", file,
 		"--tls-cert", cert, "--tls-key", key, "--max-connection-age", "0"))
 	env := append(os.Environ(), "PEMBA_URL=http://"+plain.AwaitReady(), "PEMBA_TLS_URL=https://"+secure.AwaitReady(), "SSL_CERT_FILE="+ca.File,
-		"PYTEST_DISABLE_PLUGIN_AUTOLOAD=1")
+		"NODE_CERT_FILE="+cert, "NODE_KEY_FILE="+key, "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1")
 
 	for _, name := range []string{"gunicorn", "processes", "loops", "fastapi", "network", "cancellation", "api"} {
 		t.Run(name, func(t *testing.T) {

@@ -48,7 +48,7 @@ def serve():
     """Starts a server that sends the given responses in order. Each is bytes or a function of the socket. It returns the URL and the recorded requests."""
     with contextlib.ExitStack() as servers:
 
-        def start(*responses):
+        def start(*responses, tls=None):
             requests, responses = [], list(responses)
 
             class Handler(socketserver.StreamRequestHandler):
@@ -62,9 +62,11 @@ def serve():
 
             server = servers.enter_context(socketserver.ThreadingTCPServer(("127.0.0.1", 0), Handler))
             server.daemon_threads = True
+            if tls:
+                server.socket = tls.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
             threading.Thread(target=server.serve_forever, args=[0.01]).start()
             servers.callback(server.shutdown)
-            return f"http://127.0.0.1:{server.server_address[1]}", requests
+            return f"{'https://localhost' if tls else 'http://127.0.0.1'}:{server.server_address[1]}", requests
 
         yield start
 
@@ -81,6 +83,17 @@ def test_a_proxy_is_a_tunnel_for_tls(kind, serve, monkeypatch):
     monkeypatch.setenv("HTTPS_PROXY", url.replace("//", "//me:p%40ss@"))
     assert wait(connect(kind, "https://localhost:1").check(opens("ann")))
     assert [(r["line"], r["proxy-authorization"]) for r in requests] == [("CONNECT localhost:1", "Basic bWU6cEBzcw==")]
+
+
+def test_the_address_of_a_node_is_verified_behind_a_tls_proxy(kind, serve, monkeypatch):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(os.environ["NODE_CERT_FILE"], os.environ["NODE_KEY_FILE"])
+    url, _ = serve(tunnel, tls=context)
+    monkeypatch.setenv("HTTPS_PROXY", url)
+
+    assert wait(connect(kind, "https://127.0.0.1:1").check(opens("ann")))
+    with pytest.raises(pemba.PembaError):
+        wait(connect(kind, "https://127.0.0.2:1", timeout=2).check(opens("ann")))
 
 
 def test_a_proxy_that_rejects_learns_no_key_and_begins_no_write(kind, serve, monkeypatch):
